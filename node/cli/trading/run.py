@@ -28,7 +28,12 @@ def run(
     values: SetOption = None,
     trade: TradeOption = None,
     account: Annotated[
-        str, typer.Option("--account", metavar="ACCOUNT", help="Account id or name; default: your only account.")
+        str,
+        typer.Option(
+            "--account",
+            metavar="ACCOUNT",
+            help="Account id or name; default: your only account, or the one that --name names.",
+        ),
     ] = "",
     step: Annotated[
         float | None,

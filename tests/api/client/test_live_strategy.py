@@ -6,7 +6,7 @@ import errno
 import signal
 import threading
 from collections.abc import Callable
-from contextlib import redirect_stdout
+from contextlib import nullcontext, redirect_stdout
 from itertools import count
 from types import SimpleNamespace as Body
 from typing import Any
@@ -196,6 +196,33 @@ def test_the_last_cancels_go_on_although_the_terminal_is_gone(monkeypatch: pytes
     with redirect_stdout(Body(write=failing(OSError(errno.EIO, "Input/output error")))):
         run(Bidder, client)
     assert client.resting == {}
+
+
+@pytest.mark.parametrize("end", ["Ctrl-C", "the recording's end", "none"])
+def test_a_closed_pipe_ends_a_run_only_if_it_is_not_stopping_yet(end: str) -> None:
+    class Flat(Strategy):
+        def on_tick(self, tick: Tick) -> None:
+            self.log("tick")
+
+        def on_stop(self) -> None:
+            self.log("closing")
+            self.submit(NAME, "SELL", "CLOSE", 2, 5)
+
+    steps = {"Ctrl-C": [lambda _: signal.raise_signal(signal.SIGINT)], "none": [id]}
+    client: Any = Client(*steps.get(end, ()))
+    client.cancel = lambda *_: None
+    ending = pytest.raises(BrokenPipeError) if end == "none" else nullcontext()
+    with redirect_stdout(Body(write=failing(BrokenPipeError(errno.EPIPE, "Broken pipe")))), ending:
+        run(Flat, client)
+    assert len(client.resting) == (end != "none")
+
+
+def test_a_closed_pipe_does_not_interrupt_the_last_cancels() -> None:
+    client = Client(failing(ZeroDivisionError()))
+    client.failures = [errors.Rejected("the auction takes no cancels")]
+    with redirect_stdout(Body(write=failing(BrokenPipeError()))), pytest.raises(ZeroDivisionError):
+        run(Bidder, client)
+    assert len(client.resting) == 1
 
 
 def test_a_closed_account_ends_the_run() -> None:

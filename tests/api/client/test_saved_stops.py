@@ -198,34 +198,14 @@ def test_a_run_warns_if_two_stops_may_be_for_the_same_lots(market, entry, price,
     assert ("warning: keeping both" in capsys.readouterr().out) == warns
 
 
-def test_a_start_warns_once_if_the_lots_of_a_restored_stop_may_have_been_closed(market, capsys):
+@pytest.mark.parametrize("loss", ["bust", "close"])
+def test_a_restored_stop_keeps_its_size_if_other_lots_remain(market, loss):
     market.buy(5)
-    market.sell(2)
-    assert restored(market) == restored(market) == [(2, 90)]
-    assert capsys.readouterr().out.count(f"warning: the account has closed 2 long in {NAME}") == 1
-
-
-@pytest.mark.parametrize("is_running", [False, True])
-def test_a_run_warns_once_if_a_bust_leaves_its_stop_beside_other_lots(market, is_running, capsys):
-    def bust(_):
+    if loss == "bust":
         market.traded[-1].busted = True
-
-    market.run(placing(), lambda _: market.buy(5), 100)
-    assert "warning" not in capsys.readouterr().out
-    if is_running:
-        market.run(placing(), bust, 100)
     else:
-        bust(market)
-    assert restored(market) == restored(market) == [(2, 90)]
-    assert capsys.readouterr().out.count(f"warning: a bust has removed 2 long in {NAME}") == 1
-
-
-@pytest.mark.parametrize("by_hand", [False, True])
-def test_a_running_strategy_warns_of_a_manual_close_but_not_of_its_own(market, by_hand, capsys):
-    market.buy(5)
-    market.run(placing((1, 95)), (lambda _: market.sell(1)) if by_hand else 95, 100)
-    assert market.lots == 6
-    assert (f"has closed 1 long in {NAME}" in capsys.readouterr().out) == by_hand
+        market.sell(2)
+    assert restored(market) == [(2, 90)]
 
 
 def test_another_runs_entry_does_not_count_as_held(market):

@@ -1,16 +1,21 @@
 """When a live run saves a template's variables, without vn.py. `vnpy/cta_restarts.py` has real templates."""
 
+import errno
 import json
+import os
 import runpy
+import stat
 import sys
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 import qaexchange
+from qaexchange.strategy import StrategyError, stop_file
 from qaexchange.strategy.stop_owner import StopOwner
-from tests.api.client.test_live_strategy import NAME
+from tests.api.client.test_live_strategy import NAME, failing
 from tests.api.client.test_saved_stops import Market, placing
 
 
@@ -44,7 +49,7 @@ def trailing(tmp_path, monkeypatch):
         vars(self).update({"pos": self.position(NAME), "highest": 0} | variables.saved)
         owner = StopOwner(trader, trader.stops)
         owner.save_variables = lambda: variables.save(only_changes=True)
-        trader.host.stops.restore(owner)
+        trader.host.restore_stops(owner)
 
     def on_tick(self, tick):
         self.highest = max(self.highest, tick.last_price)
@@ -76,10 +81,107 @@ def test_a_saved_variable_does_not_undo_the_edit_of_a_parameter_with_its_name(tr
 
 
 @pytest.mark.parametrize(("is_flat", "warnings"), [(False, 1), (True, 0)])
-def test_a_start_warns_if_a_nonzero_pos_comes_from_the_account(trailing, is_flat, warnings, capsys):
+def test_a_start_says_if_a_nonzero_pos_comes_from_the_account(trailing, is_flat, warnings, capsys):
     market = Market()
     if is_flat:
         market.sell(2)
     market.run(trailing)
     market.run(trailing)
     assert capsys.readouterr().out.count("takes the account's position") == warnings
+
+
+def highest_at_start(market, kind, **options):
+    seen = []
+    on_start = kind.on_start
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(kind, "on_start", lambda self: (on_start(self), seen.append(self.highest)))
+        market.run(kind, **options)
+    return seen[0]
+
+
+@pytest.mark.parametrize("name", ["", "fast"])
+def test_exchanges_with_the_same_account_id_keep_their_variables_apart(trailing, name):
+    live, tested = Market(), Market()
+    live.run(trailing, 120, name=name)
+    tested.index = 1_000  # so that the time does not rule out the other's file
+    assert highest_at_start(tested, trailing, name=name) == 0
+    tested.run(trailing, 500, name=name)
+    live.index = 2_000
+    assert highest_at_start(live, trailing, name=name) == 120
+
+
+OLD_NAMES = {
+    "": "Trailing-A1-SHFE.ru2105-8994be1c.json",
+    "fast": "Trailing-A1-SHFE.ru2105-866d5936.json",
+}  # as 0.17.0 wrote them
+
+
+def write_old(folder, name, pos=2):
+    path = folder / OLD_NAMES[name]
+    saved = {"legs": [{"contract": NAME}], "variables": {"pos": pos, "highest": 130}, "time_ns": 1}
+    path.write_text(json.dumps(saved))
+    return path
+
+
+@pytest.mark.parametrize("name", ["", "fast"])
+def test_the_file_of_an_earlier_release_is_read_once_and_never_changed(trailing, tmp_path, name, capsys):
+    old = write_old(tmp_path, name)
+    content = old.read_bytes()
+    market = Market()
+    assert highest_at_start(market, trailing, name=name) == 130
+    market.run(trailing, 140, name=name)
+    assert highest_at_start(market, trailing, name=name) == 140
+    assert old.read_bytes() == content
+    (new,) = set(tmp_path.glob("*.json")) - {old}
+    (line,) = [line for line in capsys.readouterr().out.splitlines() if str(old) in line]
+    assert f"{new}; to start afresh, delete both" in line
+
+
+def test_an_old_file_that_does_not_fit_the_account_is_ignored(trailing, tmp_path, capsys):
+    old = write_old(tmp_path, "", pos=-2)
+    assert highest_at_start(Market(), trailing) == 0
+    assert f"ignoring {old}" in capsys.readouterr().out
+
+
+def test_a_damaged_file_names_the_old_one_too(trailing, tmp_path):
+    market = Market()
+    market.run(trailing)
+    (new,) = tmp_path.glob("*.json")
+    new.write_text("")
+    old = write_old(tmp_path, "")
+    with pytest.raises(StrategyError) as raised:
+        market.run(trailing)
+    assert str(raised.value).endswith(f"to start afresh, delete {new} and {old}")
+
+
+def test_orders_do_not_wait_for_a_sync_and_the_last_saves_are_synced(trailing, tmp_path, monkeypatch):
+    order_sent = threading.Event()
+    synced = {}
+
+    def fsync(descriptor):
+        assert order_sent.wait(60)
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
+            synced[os.fstat(descriptor).st_ino] = os.read(descriptor, 10_000)
+
+    def on_tick(self, tick):
+        self.highest = tick.last_price
+        self.submit_stop(NAME, "SELL", "CLOSE", 1, tick.last_price - 50)
+        self.submit(NAME, "BUY", "OPEN", 1, 5)
+
+    def check(market):
+        assert (len(market.resting), synced) == (1, {})
+        order_sent.set()
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    monkeypatch.setattr(stop_file, "folder", lambda: tmp_path / "stops")
+    trailing.on_tick = on_tick
+    Market().run(trailing, 120, check, 130)
+    variables, stops = sorted(tmp_path.rglob("*.json"), key=lambda path: len(path.parts))
+    for path in (variables, stops):
+        assert synced[path.stat().st_ino] == path.read_bytes()
+
+
+def test_a_failed_sync_warns_once(trailing, monkeypatch, capsys):
+    monkeypatch.setattr(os, "fsync", failing(OSError(errno.EIO, "Input/output error")))
+    Market().run(trailing, 120, 130)
+    assert capsys.readouterr().out.count("warning: cannot sync") == 1

@@ -140,15 +140,6 @@ def test_a_stop_that_is_placed_again_beside_an_opening_stop_closes_no_manual_lot
     assert market.lots == 5
 
 
-@pytest.mark.parametrize(("closes", "warnings"), [(1, 0), (3, 1)])
-def test_a_run_warns_once_if_a_template_closes_more_than_its_pos(closes, warnings, capsys):
-    market = Market()
-    run(market)
-    market.buy(5)
-    run(market, 90, first=lambda template: [guard(template) for _ in range(closes)])
-    assert capsys.readouterr().out.count("although its pos was 0") == warnings
-
-
 def test_an_edit_warns_of_a_saved_variable_that_hides_it(capsys):
     def on_init(template):
         template.level = 50 + template.risk
@@ -182,6 +173,17 @@ def test_a_names_first_start_counts_the_missed_fills_of_the_unnamed_run_after_a_
         run(market, name="dip", on_init=lambda _: 1 / 0)
     assert run(market, name="dip") == [4]
     assert run(market, name="dip") == [4]
+
+
+def test_a_names_first_start_reads_the_unnamed_runs_file_of_an_earlier_release(tmp_path):
+    market = Market()
+    run(market)
+    (path,) = tmp_path.rglob("Dip-*.json")
+    old = path.rename(path.with_name(path.name.replace(f"A1-{market.user.created_at_ns:x}-", "A1-")))
+    content = old.read_bytes()
+    market.buy(5)
+    assert run(market, name="dip") == run(market, name="dip") == [2]
+    assert old.read_bytes() == content
 
 
 def test_an_unnamed_edit_warns_of_lots_without_a_stop(capsys):

@@ -53,7 +53,7 @@ def test_a_template_that_starts_in_a_break(takes_ticks, interval, period, expect
     assert seen == expected
     printed = capsys.readouterr().out
     assert "takes the account's position of 2" in printed
-    assert printed.count("warning") == 1 + warns
+    assert printed.count("warning") == warns
     assert ("gets ticks" in printed) == ("tick" in expected)
 
 

@@ -48,6 +48,15 @@ class AccountReader:
         marks = {order.order_id: parse(order.client_order_id) for order in self.live_orders()}
         return sorted(order_id for order_id, mark in marks.items() if self._marks.is_own(order_id, mark))
 
+    def listed_trades(self) -> Iterator[models.Trade]:
+        """Yield each trade in the leader's memory once, newest first, from the last one that this run has read."""
+        seen = set()
+        for trade in self._pages(self._client.trades):
+            key = trade.exchange_id, trade.trade_id, trade.order_id
+            if trade.log_index <= self._fills_index and key not in seen:
+                seen.add(key)
+                yield trade
+
     def new_trades(self, *, complete: bool) -> list[models.Trade]:
         """Return the trades since the last call, oldest first; with `complete`, also those only in the history."""
         trades: dict[tuple[str, str], models.Trade] = {}  # a new trade makes a page repeat the end of the last one

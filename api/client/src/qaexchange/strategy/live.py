@@ -21,10 +21,9 @@ import msgspec
 from msgspec import UNSET
 
 from qaexchange import errors, models
-from qaexchange.output_queue import OUTPUT
 from qaexchange.random_pool import random_id
 from qaexchange.rest import SyncClient
-from qaexchange.strategy import loading, retries
+from qaexchange.strategy import loading, own_account, retries
 from qaexchange.strategy.account_reader import AccountReader
 from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.bookmarks import Bookmark
@@ -45,12 +44,14 @@ from qaexchange.strategy.records import (
     Order,
     StrategyError,
     Tick,
-    time_of,
 )
+from qaexchange.strategy.run_log import RunLog, log_wait
 from qaexchange.strategy.stop_file import StopFile
 from qaexchange.strategy.stop_keeper import StopKeeper
+from qaexchange.strategy.stop_owner import StopOwner
 from qaexchange.strategy.stops import has_reached
-from qaexchange.strategy.trader import Trader, checked_period, print_line
+from qaexchange.strategy.synced_files import SyncedFiles
+from qaexchange.strategy.trader import Trader, checked_period
 
 T = TypeVar("T")
 
@@ -82,7 +83,8 @@ def run(
     """Run a strategy with a logged-in client until Ctrl-C, and then cancel its live orders. Positions stay, and
     the strategy's next run restores their closing stops.
 
-    `strategy` is a class or its file. `account_id` may be an account's name, or empty if the user has only one.
+    `strategy` is a class or its file. The run needs an account of its own. `account_id` is its id or name, and
+    defaults to the user's only account, or else to the one that is called `name`.
     With `step`, an administrator advances a paused recording by that many seconds whenever the strategy is done, to its
     end. With `roll`, products follow their main contracts even if the strategy uses only contract ids.
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
@@ -99,41 +101,24 @@ def run(
         if issubclass(kind, Strategy):
             values["period"] = period
     created = loading.create(kind, values, instruments, period or "", adjust)
+    log = RunLog()
     try:
-        account_id = _account(client, account_id)
-        Live(created, client, account_id, roll=roll, kind=kind, parameters=values, name=name).run(step)
+        accounts = client.accounts()  # not repeated, because the address may be wrong
+        account = own_account.choose(accounts, account_id, name)
+        host = Live(created, client, account.account_id, roll=roll, kind=kind, parameters=values, name=name, log=log)
+        if not account_id and len(accounts) > 1:
+            host.check_other_accounts(accounts)
+        host.run(step)
     except (errors.Unauthenticated, errors.Forbidden):
-        _log_wait(DENIED)
+        log_wait(DENIED)
         raise
     finally:
-        OUTPUT.flush()
-
-
-def _queue_line(line: str) -> None:
-    OUTPUT.put(partial(print_line, line))
-
-
-def _log_wait(text: str) -> None:
-    """Print a line with the real time, because the market's time stands still while a run waits."""
-    clock = f"{time_of(time.time_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]
-    with suppress(OSError):  # a run whose pipe was closed must still cancel its orders
-        _queue_line(f"{clock} {text}")
+        log.flush()
 
 
 def _may_be_new_day(old: models.Tick, new: models.Tick) -> bool:
     """Return True if the daily statistics have started again. A tick does not name its trading day."""
     return new.volume < old.volume or new.pre_close != old.pre_close or new.pre_open_interest != old.pre_open_interest
-
-
-def _account(client: SyncClient, name: str) -> str:
-    accounts = client.accounts()  # not repeated, because the address may be wrong
-    found = [one for one in accounts if name in ("", one.account_id, one.account_name)]
-    if len(found) == 1:
-        return found[0].account_id
-    if not accounts:
-        raise StrategyError("you have no account; open one with `qaexchange account open main --cash 1000000`")
-    names = ", ".join(f"{one.account_id} ({one.account_name})" for one in accounts)
-    raise StrategyError(f"choose one of your accounts with --account: {names}")
 
 
 def _as(kind: type[T], body: object) -> T:
@@ -173,7 +158,7 @@ class _Postponed(Strategy):
 
 
 class Live:
-    """The host of a strategy on a cluster."""
+    """The host of a strategy on a cluster. It implements `LiveHost`."""
 
     def __init__(
         self,
@@ -185,7 +170,9 @@ class Live:
         kind: type = Strategy,
         parameters: Mapping[str, Any] | None = None,
         name: str = "",
+        log: RunLog | None = None,
     ) -> None:
+        self._log = log or RunLog()
         self._client, self.account_id = client, account_id
         self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
         self._rolls: dict[str, list[Roll]] = {}
@@ -202,21 +189,25 @@ class Live:
         self._is_template = not issubclass(kind, Strategy)
         query = partial(self._query, guard=None)
         self.reader = AccountReader(client, self._patient, account_id, self.marks, self._ask, query)
-        self._file = StopFile(f"{kind.__name__}-{account_id}-{self._exchange_id()}", self.marks, self._trader.log)
+        self.exchange_id = self._exchange_id()
+        self.files = SyncedFiles(log_wait)
+        self._class_name = kind.__name__
+        self._file = self._stop_file(account_id)
         self.stops = StopKeeper(self, self._trader, self._file)
-        self.inherited: list[Order] = []  # the orders of the strategy's earlier runs that were live at the start
+        self.inherited: list[Order] = []
         self._trader.before_stops = self.stops.trim
         self._trader.rolling.is_own_order = self.reader.is_own_order
-        self._trader.print_line = _queue_line
+        self._trader.print_line = self._log.print_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
         self._conflicts = Conflicts(self._trader, self.marks.run, self.reader.mark_of)
+        self._sharing = own_account.SharingWarning(self, self._trader, client)
         self._postponed = _Postponed()
         self._guards_stops = False  # slow queries check the stops meanwhile
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
         self._delivered_ticks: dict[str, models.Tick] = {}
         self._previous_ticks: dict[str, models.Tick] = {}
-        self.has_held_bars = False  # a finished bar waits for the next tick
+        self.has_held_bars = False
         self._requests: deque[Request] = deque()
         self._own: set[Order] = set()  # the live orders of this run
         self._stopping = False
@@ -231,12 +222,31 @@ class Live:
             return self.marks.run
         return f"{self._ask(self._client.me).created_at_ns:x}"
 
+    def _stop_file(self, account_id: str) -> StopFile:
+        prefix = f"{self._class_name}-{account_id}-{self.exchange_id}"
+        return StopFile(prefix, self.marks, self._trader.log, self.files)
+
+    def check_other_accounts(self, accounts: Sequence[models.Account]) -> None:
+        """Raise StrategyError if the run's name has chosen its account, but it has left something in another one."""
+        is_first_start = not self._file.exists()
+        for account in accounts:
+            if account.account_id == self.account_id:
+                continue
+            if path := self._stop_file(account.account_id).unfinished(or_unnamed=is_first_start):
+                raise StrategyError(
+                    f"{own_account.choices(accounts)}. This run has saved stops, orders or lots in "
+                    f"{account.account_id}; if those are gone, delete {path}"
+                )
+        self._log.print_line(f"trading in the account {self.marks.name} ({self.account_id})")
+
+    def restore_stops(self, owner: StopOwner) -> None:
+        self.stops.restore(owner)
+
     @property
     def has_orders(self) -> bool:
         return bool(self._own or self._requests)
 
     def owns(self, order: Order) -> bool:
-        """Return True for a live order of this strategy, even if it is yet to be sent."""
         return order in self._own or order.status == "Pending"
 
     def run(self, step: float) -> None:
@@ -247,21 +257,24 @@ class Live:
                 self._begin()
                 with suppress(_Interrupted):
                     self._step(step) if step else self._listen()
+                self._log.is_stopping = True
                 self._refresh()
                 self._run_on_stop()
                 self._execute()
             except BaseException:
+                self._log.is_stopping = True
                 self.stops.save(after_error=True)
                 raise
             finally:
                 self._cancel_own()
+                self.files.wait()
 
     def _run_on_stop(self) -> None:
         self._exit_wait_s = ON_STOP_WAIT_S
         try:
             self._trader.strategy.on_stop()
         except _Interrupted:
-            _log_wait("on_stop did not finish; check your positions")
+            log_wait("on_stop did not finish; check your positions")
 
     def _cancel_own(self) -> None:
         for order in self._own:
@@ -284,6 +297,7 @@ class Live:
             if self._stopping and number in numbers:  # a closed terminal can send SIGHUP twice
                 raise KeyboardInterrupt
             self._stopping = True
+            self._log.is_stopping = True
 
         numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
         before = {number: signal.signal(number, stop) for number in numbers}
@@ -333,6 +347,7 @@ class Live:
         marks = self.marks
         saved = self._file.read()
         marks.inherited_ids.update(saved.inherited_ids)
+        marks.former = saved.former_mark or marks.former
         order_ids = self.reader.own_order_ids()
         if marks.takes_over_unnamed:
             marks.inherited_ids.update(order_ids)
@@ -476,7 +491,7 @@ class Live:
 
     def _ask(self, call: Callable[..., T], *arguments: Any, **named: Any) -> T:
         """Repeat a query, or a request with an idempotency key, until the cluster answers."""
-        return retries.repeat_request(partial(call, *arguments, **named), _log_wait, RETRY_S)
+        return retries.repeat_request(partial(call, *arguments, **named), log_wait, RETRY_S)
 
     def _query(self, query: Callable[[], T], guard: Callable[[], None] | None) -> T:
         """Repeat a query of the history until it succeeds, and call `guard` while it is late."""
@@ -485,12 +500,12 @@ class Live:
         def meanwhile() -> None:
             now = time.monotonic()
             if self._stopping and now >= began_at + self._exit_wait_s:
-                _log_wait("stopping without the answer to a query, so the strategy may have missed bars")
+                log_wait("stopping without the answer to a query, so the strategy may have missed bars")
                 raise _Interrupted
             if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
                 guard()
 
-        return retries.repeat_query(query, _log_wait, meanwhile)
+        return retries.repeat_query(query, log_wait, meanwhile)
 
     def _guard(self) -> None:
         """Trigger the stops that the market has reached, and report fills, which may need new stops."""
@@ -578,7 +593,6 @@ class Live:
         trader.rolling.lots_after = self.stops.count(trade for trade in trades if not trade.busted)
         trader.report(fills, changes)
         self.stops.save()
-        self.stops.warn_of_manual_closes(trades)
 
     def _orders(self) -> list[Change]:
         """Return the state of the orders that are live, or were at the last call."""
@@ -591,6 +605,8 @@ class Live:
         changes = []
         for name, row in sorted(rows.items()):
             if row.instrument_id in trader.watches:
+                if name not in trader.placed:
+                    self._sharing.check_order(row)
                 price = None if row.price is None else float(row.price)
                 order = trader.placed.get(name) or Order(row.instrument_id, row.direction, row.offset, 0, price, name)
                 changes.append(Change(order, row.status, row.volume, row.filled_volume, price, row.cancel_reason or ""))
@@ -607,6 +623,9 @@ class Live:
             held = {one.instrument_id: one.volume_long - one.volume_short for one in positions}
             for name, watch in self._trader.watches.items():
                 watch.position = held.get(name, 0)
+            self._sharing.check_lots(positions)
+        if complete:  # the first call returns the trades from before this run
+            self._sharing.check_trades(trades)
         self._conflicts.check(trades)
         return trades
 

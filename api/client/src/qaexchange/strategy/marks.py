@@ -52,6 +52,7 @@ class Marks:
         self.unnamed = _digest(class_name, sorted(parameters.items()), instruments)
         self._digest = _digest(class_name, name, instruments) if name else self.unnamed
         self.takes_over_unnamed = False  # at a name's first start, until its first save
+        self.former = self.unnamed if name else ""  # the unnamed mark at the name's first start, for the lots of then
         self.inherited_ids: set[str] = set()  # of a named run's orders that may still have the unnamed mark
         self.copy = 1  # identical runs at the same time get different numbers, and count as different strategies
         self.run = random_id()[:_DIGITS]

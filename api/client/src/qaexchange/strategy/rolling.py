@@ -58,6 +58,26 @@ class Rolling:
             old = earlier.old
         self.moves[old] = self.moves[new] = Move(old, new)
 
+    def cancel_orders(self, old: Watch) -> None:
+        """Cancel the strategy's orders in a former main contract. Other orders stay, unless they reserve lots that
+        the roll must close.
+        """
+        trader = self._trader
+        name = old.contract.instrument_id
+        for order in trader.orders(name):
+            if order.status in ("Pending", "Waiting") or self.is_own_order(order.order_id):
+                trader.cancel(order)
+        if not old.carry:
+            return
+        direction: Direction = "BUY" if old.carry > 0 else "SELL"
+        for order in reversed(trader.closing_orders(name, direction)):
+            if sum(lots for _, lots in trader.closing(name, direction, abs(old.carry))) == abs(old.carry):
+                return
+            trader.log(
+                f"cancelling order {order.order_id}, because it reserves lots that the roll of {name} must close"
+            )
+            trader.cancel(order)
+
     def allowed(self, watch: Watch, missing: int) -> int:
         """Return the part of `missing` that may trade now. The new month's turn starts the closing trade."""
         move = self.moves[watch]

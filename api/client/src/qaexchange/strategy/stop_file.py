@@ -15,6 +15,7 @@ from qaexchange.requests import Direction
 from qaexchange.strategy import run_lock
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.marks import Marks
+from qaexchange.strategy.synced_files import SyncedFiles
 
 HANDOVER_S: Final = 5.0  # a start waits this long for an identical run, which may be exiting
 POLL_S: Final = 0.05
@@ -32,7 +33,6 @@ class SavedStop(msgspec.Struct, omit_defaults=True):
     product: str = ""  # whose main contract it follows, if it rolls
     is_firing: bool = False  # its order may have traded since the save
     lock: bool = False  # vn.py's option
-    held: int = 0  # the account's lots on its side, which show a later bust; 0 in the files of 0.16.0
 
 
 class Saved(msgspec.Struct):
@@ -44,6 +44,7 @@ class Saved(msgspec.Struct):
     parameters: dict[str, str] | None = None  # None in the files of 0.16.0
     copy: int = 1
     inherited_ids: list[str] = []  # see `Marks`
+    former_mark: str = ""  # likewise
 
     @property
     def is_empty(self) -> bool:
@@ -63,12 +64,13 @@ class StopFile:
     earlier loses nothing.
     """
 
-    def __init__(self, prefix: str, marks: Marks, log: Callable[[str], None]) -> None:
+    def __init__(self, prefix: str, marks: Marks, log: Callable[[str], None], files: SyncedFiles) -> None:
         self._prefix = f"{prefix}-"
         self._folder = folder()
         self._lock_path = self._folder / "lock"
         self._marks = marks
         self._log = log
+        self._files = files
         self._is_failing = False
         self.unnamed_is_running = False  # so this name's first start cannot take it over
         self.content = Saved()  # as it was last read or written
@@ -80,6 +82,21 @@ class StopFile:
     @property
     def _unnamed_path(self) -> Path:
         return self._folder / f"{self._prefix}{self._marks.unnamed}.json"
+
+    def exists(self) -> bool:
+        return os.path.exists(self._path)  # noqa: PTH110 (it cannot raise)
+
+    def unfinished(self, *, or_unnamed: bool) -> Path | None:
+        """Return the file that a start would read, if it has stops, orders or lots, or is damaged. Without
+        `or_unnamed`, ignore the file that a name's first start would take over.
+        """
+        path = self._unnamed_path if or_unnamed and not self.exists() else self._path
+        try:
+            return None if msgspec.json.decode(path.read_bytes(), type=Saved).is_empty else path
+        except OSError:
+            return None
+        except (ValueError, msgspec.DecodeError):
+            return path
 
     @contextmanager
     def claimed(self) -> Iterator[None]:
@@ -131,14 +148,12 @@ class StopFile:
             return
         try:
             if saved.is_empty and not saved.name:
-                self._path.unlink(missing_ok=True)
+                self._files.delete(self._path)
             else:
                 self._make_folder()
-                new_path = self._path.with_suffix(f".{self._marks.run}")
-                new_path.write_bytes(msgspec.json.encode(saved))
-                new_path.replace(self._path)
+                self._files.write(self._path, msgspec.json.encode(saved), self._path.with_suffix(f".{self._marks.run}"))
             if self._marks.takes_over_unnamed:
-                self._unnamed_path.unlink(missing_ok=True)
+                self._files.delete(self._unnamed_path)
                 self._release_unnamed()
         except OSError as error:
             if not (saved.stops or self.content.stops):

@@ -7,26 +7,22 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from functools import cache
-from typing import TYPE_CHECKING
 
 from qaexchange import models
 from qaexchange.strategy import idle_runs
+from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
-from qaexchange.strategy.stop_owner import Side, StopOwner, describe, describe_lots, side_of, sign_of
+from qaexchange.strategy.stop_owner import Side, StopOwner, change_of, describe, lots_by_side, side_of, sign_of
 from qaexchange.strategy.stop_trimmer import StopTrimmer
 from qaexchange.strategy.trader import Trader
-
-if TYPE_CHECKING:
-    from qaexchange.strategy.live import Live
 
 
 class StopKeeper:
     """Saves and restores the closing stops of a live run."""
 
-    def __init__(self, host: Live, trader: Trader, file: StopFile) -> None:
+    def __init__(self, host: LiveHost, trader: Trader, file: StopFile) -> None:
         self._host = host
         self._trader = trader
         self._file = file
@@ -48,7 +44,6 @@ class StopKeeper:
         for watch in self._trader.watches.values():
             for stop in self._owner.closing_stops(watch).values():
                 stop.product = rolling.get(watch, "")
-                stop.held = self._lots[side_of(stop)]
                 stops.append(stop)
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
@@ -62,6 +57,7 @@ class StopKeeper:
             parameters=marks.parameters,
             copy=marks.copy,
             inherited_ids=sorted(marks.inherited_ids),
+            former_mark=marks.former,
         )
         self._file.write(saved)
 
@@ -85,8 +81,6 @@ class StopKeeper:
     def _restore_all(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> None:
         emptied = self._emptied_sides(trades)
         fired = self._fired_lots(stops, trades)
-        closed = _closed_lots(trades) - fired
-        busted = self._busted_lots(stops, trades)
         for saved in stops:
             if saved.product and saved.product not in self._trader.products:
                 self._follow(saved.product)
@@ -106,19 +100,6 @@ class StopKeeper:
             else:
                 stop.volume -= traded
                 self._place(stop, saved)
-                if side in closed and stop in self._trimmer.restored:
-                    self._warn(
-                        f"the account has closed {describe_lots(side, closed.pop(side))} while this run was down"
-                    )
-        self._warn_of_busts(busted)
-
-    def _busted_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
-        """Count the lots that have left the account without a trade since the last save."""
-        expected = Counter({side_of(stop): stop.held for stop in stops if stop.held})
-        for side, change in map(_change_of, trades):
-            if side in expected:
-                expected[side] += change
-        return expected - self._lots
 
     def _follow(self, product: str) -> None:
         """Watch the main contract of a product, of which the strategy's `instruments` name only a month."""
@@ -131,7 +112,7 @@ class StopKeeper:
         lots = self._lots.copy()
         emptied = set()
         for trade in reversed(trades):
-            side, change = _change_of(trade)
+            side, change = change_of(trade)
             if not lots[side]:
                 emptied.add(side)
             lots[side] -= change
@@ -176,31 +157,6 @@ class StopKeeper:
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
 
-    def _warn(self, loss: str) -> None:
-        self._trader.log(
-            f"warning: {loss}. If those lots were this run's, its stops may now close manual lots or another run's"
-        )
-
-    def _warn_of_busts(self, busted: Counter[Side]) -> None:
-        for side, lots in busted.items():
-            if self._can_close(side):
-                self._warn(f"a bust has removed {describe_lots(side, lots)}")
-
-    def warn_of_manual_closes(self, trades: Iterable[models.Trade]) -> None:
-        closes = [trade for trade in trades if trade.offset != "OPEN" and not trade.busted]
-        exposed = {side for side in set(map(side_of, closes)) if self._can_close(side)}
-        mark_of = cache(self._host.reader.mark_of)
-        manual = [trade for trade in closes if side_of(trade) in exposed and mark_of(trade.order_id) is None]
-        for side, lots in _closed_lots(manual).items():
-            self._warn(f"an order of no strategy has closed {describe_lots(side, lots)}")
-
-    def _can_close(self, side: Side) -> bool:
-        """Return True if the account has lots on a side, and this run has a stop for that side."""
-        watch = self._trader.watches.get(side[0])
-        if watch is None or self._lots[side] <= 0:
-            return False
-        return side in map(side_of, self._owner.closing_stops(watch).values())
-
     def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():
             held = idle_runs.saved_lots(saved) & self._lots
@@ -214,12 +170,7 @@ class StopKeeper:
     # Following the position
 
     def set_positions(self, positions: Iterable[models.Position]) -> None:
-        before = self._lots.copy()
-        self._lots.clear()
-        for position in positions:
-            self._lots[position.instrument_id, "SELL"] = position.volume_long
-            self._lots[position.instrument_id, "BUY"] = position.volume_short
-        self._warn_of_busts(before - self._lots)
+        self._lots = lots_by_side(positions)
 
     def count(self, trades: Iterable[models.Trade]) -> dict[tuple[str, str], int]:
         """Follow new trades one by one, because a position may be closed and opened again between two reads.
@@ -228,7 +179,7 @@ class StopKeeper:
         """
         lots_after = {}
         for trade in trades:
-            side, change = _change_of(trade)
+            side, change = change_of(trade)
             self._lots[side] += change
             lots_after[trade.trade_id, trade.order_id] = self._lots[side]
             self._trimmer.note_trade(trade)
@@ -246,16 +197,3 @@ class StopKeeper:
 
     def trim(self) -> None:
         self._trimmer.trim()
-
-
-def _closed_lots(trades: Iterable[models.Trade]) -> Counter[Side]:
-    closed = Counter[Side]()
-    for trade in trades:
-        if trade.offset != "OPEN":
-            closed[side_of(trade)] += trade.volume
-    return closed
-
-
-def _change_of(trade: models.Trade) -> tuple[Side, int]:
-    """Return the side that a trade changes, and the lots that it adds there."""
-    return side_of(trade), trade.volume if trade.offset == "OPEN" else -trade.volume

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable
+
 from qaexchange import models
 from qaexchange.strategy.host import Watch
 from qaexchange.strategy.records import Order
@@ -17,6 +20,19 @@ def side_of(record: Order | SavedStop | models.Trade) -> Side:
     if record.offset != "OPEN":
         return record.instrument_id, record.direction
     return record.instrument_id, "SELL" if record.direction == "BUY" else "BUY"
+
+
+def change_of(trade: models.Trade) -> tuple[Side, int]:
+    """Return the side that a trade changes, and the lots that it adds there."""
+    return side_of(trade), trade.volume if trade.offset == "OPEN" else -trade.volume
+
+
+def lots_by_side(positions: Iterable[models.Position]) -> Counter[Side]:
+    lots = Counter[Side]()
+    for position in positions:
+        lots[position.instrument_id, "SELL"] = position.volume_long
+        lots[position.instrument_id, "BUY"] = position.volume_short
+    return lots
 
 
 def sign_of(side: Side) -> int:

@@ -1,7 +1,11 @@
 """Ends the restored stops that a run no longer needs.
 
-Many strategies place their stops again by themselves, and hold no reference to a restored one. Two rules keep those
-stops from doubling:
+Suppose that a strategy is long 2 lots and has a stop at 3,000 when its run ends. The next run finds those lots in the
+account, and restores the stop. Its `on_start` knows nothing of that, and places a stop for 2 lots at 3,000 as it always
+does. Together they would try to sell 4 lots, so the restored stop ends. Had the new stop been for 1 lot at 2,950, the
+restored one would shrink to the other lot.
+
+Two rules decide that:
 
 1. A new stop replaces one restored stop with the same side, lots and price. If this run has opened or is opening lots
    on that side, the new stop may be for those, so this rule does not apply.
@@ -13,22 +17,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 from qaexchange import models
+from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.records import Order
 from qaexchange.strategy.stop_file import SavedStop
 from qaexchange.strategy.stop_owner import Side, StopOwner, describe, side_of, sign_of
 from qaexchange.strategy.trader import Trader
 
-if TYPE_CHECKING:
-    from qaexchange.strategy.live import Live
-
 
 class StopTrimmer:
     """The restored stops of one run. `held` returns the account's lots on a side."""
 
-    def __init__(self, host: Live, trader: Trader, owner: StopOwner, held: Callable[[Side], int]) -> None:
+    def __init__(self, host: LiveHost, trader: Trader, owner: StopOwner, held: Callable[[Side], int]) -> None:
         self._host = host
         self._trader = trader
         self._owner = owner
@@ -180,7 +181,7 @@ class StopTrimmer:
             is_for_new_lots = stop in self._added_to or (not is_identical and self._is_opening(side))
             if not is_for_new_lots:
                 line = (
-                    f"warning: {line}. If they are for the same lots, they may close manual lots or another run's; "
+                    f"warning: {line}. If they are for the same lots, both will try to close them; "
                     "in that case, call cancel_all before the strategy places its stops again"
                 )
             self._trader.log(line)

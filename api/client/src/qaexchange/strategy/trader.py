@@ -293,8 +293,7 @@ class Trader:
         self._shift_stops(product, old)
         new.triggers |= old.triggers
         old.triggers.clear()
-        for order in self.orders(old.contract.instrument_id):
-            self.cancel(order)
+        self.rolling.cancel_orders(old)
 
     def _shift_stops(self, product: Product, old: Watch) -> None:
         if not old.triggers:

@@ -16,9 +16,9 @@ from vnpy.trader.utility import BarGenerator
 from vnpy_ctastrategy import TargetPosTemplate
 from vnpy_ctastrategy.base import STOPORDER_PREFIX, EngineType, StopOrder, StopOrderStatus
 
-from qaexchange.strategy import Bar, Order, StrategyError
 from qaexchange.strategy.host import Trigger, Watch
-from qaexchange.strategy.live import Live
+from qaexchange.strategy.live_host import LiveHost
+from qaexchange.strategy.records import Bar, Order, StrategyError
 from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, rounded, time_of
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.restored_stops import TemplateStops, end_restored
@@ -40,7 +40,7 @@ class CtaAdapter(Adapter):
             )
         super().on_start()
         host = self._trader.host
-        if isinstance(host, Live):
+        if isinstance(host, LiveHost):
             kind: Any = self.kind
             ignores_ticks = is_empty(kind.on_tick) or kind.on_tick is TargetPosTemplate.on_tick
             ignores_ticks &= not assigns(kind, "on_tick")
@@ -53,8 +53,8 @@ class CtaAdapter(Adapter):
         self.begin_trading()
         if self.live:
             self.live.begin([[engine] for engine in self._engines])
-        if isinstance(host, Live):
-            host.stops.restore(TemplateStops(self, [engine.variables for engine in self._engines]))
+        if isinstance(host, LiveHost):
+            host.restore_stops(TemplateStops(self, [engine.variables for engine in self._engines]))
         for engine in self._engines:
             engine.template.on_start()
             engine.template.trading = True

@@ -16,10 +16,10 @@ from vnpy.trader.constant import Interval
 from vnpy.trader.object import BarData, OrderData, TickData, TradeData
 from vnpy.trader.utility import round_to
 
-from qaexchange.strategy import Bar, Fill, Order, Strategy, StrategyError, Tick
+from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.host import NEVER, BarHost, BarValues, Watch
 from qaexchange.strategy.products import product_key
-from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS
+from qaexchange.strategy.records import HISTORY_MAX, MINUTE_NS, Bar, Fill, Order, StrategyError, Tick
 from qaexchange.vnpy.bars import PERIODS
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.orders import GATEWAY, Orders

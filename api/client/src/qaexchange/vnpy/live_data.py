@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from vnpy.trader.object import BarData
 
 from qaexchange.strategy.host import NEVER
-from qaexchange.strategy.live import Live
+from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.records import PERIODS, SECOND_NS, Tick
 from qaexchange.vnpy import generators
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class LiveData:
     """The market data of one adapter's templates. `generator_class` builds bars for that kind of template."""
 
-    def __init__(self, adapter: Adapter, host: Live, generator_class: type, *, ignores_ticks: bool) -> None:
+    def __init__(self, adapter: Adapter, host: LiveHost, generator_class: type, *, ignores_ticks: bool) -> None:
         self._adapter = adapter
         self._host = host
         self._generator_class = generator_class

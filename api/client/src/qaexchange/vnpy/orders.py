@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 from vnpy.trader.constant import Direction, Offset, OrderType, Status
 from vnpy.trader.object import OrderData, TradeData
 
-from qaexchange.strategy import Fill, Order
 from qaexchange.strategy.host import NEVER, Change
+from qaexchange.strategy.records import Fill, Order
 from qaexchange.vnpy import offsets
 from qaexchange.vnpy.remainders import Remainder
 from qaexchange.vnpy.translation import DIRECTIONS, OFFSETS
@@ -59,7 +59,6 @@ class Orders:
         self.active: dict[str, SentOrder] = {}  # by vt_orderid, until the template is told of their end
         self._owners: dict[Order, SentOrder] = {}  # by each of their parts
         self.unfinished: list[SentOrder] = []  # the triggered stops whose remainders wait for a tick
-        self._has_exceeded_pos = False
 
     def adopt(self, part: Order) -> str:
         """Take over a live order of an earlier run, so that its fills count. Return its `vt_orderid`."""
@@ -169,26 +168,12 @@ class Orders:
         else:
             return
         sent.fills.append(fill)
-        if self._adapter.live and fill.offset != "OPEN" and sent.offset not in (Offset.OPEN, _NO_OFFSET):
-            self._warn_of_excess(fill)
         if self._adapter.bar_host and len(sent.parts) > 1:
             # On bars, the other parts follow at the same price, and the template gets one trade for all.
             self._leg.counted = NEVER  # if they do not, `check_pos` shows this fill before the next bar
         else:
             self._leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
             self._show_fills(sent)
-
-    def _warn_of_excess(self, fill: Fill) -> None:
-        """Warn of the first close beyond `pos`. It is allowed, because a template may hold lots on both sides."""
-        pos = self._leg.pos
-        own_lots = pos if fill.direction == "SELL" else -pos
-        if fill.volume <= own_lots or self._has_exceeded_pos:
-            return
-        self._has_exceeded_pos = True
-        self._trader.log(
-            f"warning: the template has closed {fill.volume} in {fill.instrument_id}, although its pos was {pos:g}. "
-            "Those may have been manual lots or another run's; to keep them apart, give it its own account"
-        )
 
     def send_remainders(self) -> None:
         """Go on with the triggered stops. The template has seen the tick first, and may have cancelled them."""

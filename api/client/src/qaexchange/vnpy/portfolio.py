@@ -15,9 +15,9 @@ from vnpy_portfoliostrategy import StrategyTemplate
 from vnpy_portfoliostrategy.base import EngineType
 from vnpy_portfoliostrategy.utility import PortfolioBarGenerator
 
-from qaexchange.strategy import Bar
 from qaexchange.strategy.host import BarValues, Watch
-from qaexchange.strategy.live import Live
+from qaexchange.strategy.live_host import LiveHost
+from qaexchange.strategy.records import Bar
 from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, times_of
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.restored_stops import TemplateStops
@@ -29,7 +29,7 @@ class PortfolioAdapter(Adapter):
         super().on_start()
         kind: Any = self.kind
         host = self._trader.host
-        if isinstance(host, Live):
+        if isinstance(host, LiveHost):
             ignores_ticks = is_empty(kind.on_tick) and not assigns(kind, "on_tick")
             self.live = LiveData(self, host, PortfolioBarGenerator, ignores_ticks=ignores_ticks)
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
@@ -42,8 +42,8 @@ class PortfolioAdapter(Adapter):
         else:
             self._trader.takes_all_bars = self.only_bars
         self._trader.day_player = self._play_day if self.only_bars else None
-        if isinstance(host, Live):
-            host.stops.restore(TemplateStops(self, [self._engine.variables]))
+        if isinstance(host, LiveHost):
+            host.restore_stops(TemplateStops(self, [self._engine.variables]))
         self._engine.template.on_start()
         self._engine.template.trading = True
 

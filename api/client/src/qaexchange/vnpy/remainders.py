@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from qaexchange.requests import Direction
-from qaexchange.strategy import Order
 from qaexchange.strategy.host import Watch
+from qaexchange.strategy.records import Order
 from qaexchange.strategy.trader import Trader
 from qaexchange.vnpy import offsets
 

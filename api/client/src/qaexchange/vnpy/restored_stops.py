@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 
 from vnpy.trader.constant import Direction, Offset
 
-from qaexchange.strategy import Order
 from qaexchange.strategy.host import Trigger, Watch
+from qaexchange.strategy.records import Order
 from qaexchange.strategy.stop_file import SavedStop
 from qaexchange.strategy.stop_owner import Side, StopOwner, sign_of
 from qaexchange.strategy.stops import has_reached

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from typing import Final
+from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 from msgspec import UNSET
@@ -165,7 +165,7 @@ def tick(
     limits.
     """
     symbol, exchange = symbol_of(day.instrument_id)
-    levels: dict[str, float] = {}
+    levels: dict[str, Any] = {}
     for side, book in (("bid", bids), ("ask", asks)):
         for place, level in enumerate(book[:LEVELS], 1):
             levels[f"{side}_price_{place}"] = float(level.price)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import zlib
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -12,9 +13,10 @@ from typing import Any
 import msgspec
 from vnpy.trader.utility import get_folder_path
 
-from qaexchange.strategy import StrategyError
 from qaexchange.strategy.bookmarks import Bookmark
-from qaexchange.strategy.live import Live
+from qaexchange.strategy.live_host import LiveHost
+from qaexchange.strategy.records import StrategyError
+from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.vnpy.legs import Leg, Scale
 
 
@@ -25,14 +27,18 @@ class _SavedLeg(msgspec.Struct):
 
 
 class Variables:
-    """A file in vn.py's folder, for one class with one name or set of parameters, in one account and set of contracts
-    or products. A backtest has no such file.
+    """A file in vn.py's folder, for one class with one name or set of parameters, on one exchange, in one account and
+    set of contracts or products. A backtest has no such file.
+
+    Up to 0.17.0, the file's name lacked the exchange. Such an old file is only ever read, because it may belong to a
+    run on another exchange.
     """
 
     def __init__(self, template: Any, legs: Sequence[Leg], prefix: str = "") -> None:
         self._prefix = prefix  # of the name, because a CTA and a portfolio strategy may be called the same
         self._template, self._legs, self._trader = template, legs, legs[0].trader
         self._path: Path | None = None
+        self._files: SyncedFiles | None = None
         self._unnamed_path: Path | None = None  # which this run has taken over; the first save deletes it
         self._written = ""  # the last save, without its time
         self._is_failing = False
@@ -45,36 +51,44 @@ class Variables:
     def load(self, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
         """Read the variables and restore the legs, if they fit the account. `lots_of` finds a leg's `pos` in them."""
         host = self._trader.host
-        if not isinstance(host, Live):
+        if not isinstance(host, LiveHost):
             return
         self._start = host.reader.bookmark
         self._parameters = _storable(self._template.get_parameters())
-        self._path = path = self._path_for(host, host.marks.name)
-        if host.marks.takes_over_unnamed and not path.exists():
-            path = self._path_for(host, "")
-        self._read(host, path, lots_of)
+        self._files = host.files
+        run_names = [host.marks.name, ""] if host.marks.takes_over_unnamed else [host.marks.name]
+        paths = [self._path_for(host, name, f"{host.account_id}-{host.exchange_id}") for name in run_names]
+        old_paths = [self._path_for(host, name, host.account_id) for name in run_names]
+        self._path = paths[0]
+        found = [path for path in (*paths, *old_paths) if os.path.exists(path)]  # noqa: PTH110 (it cannot raise)
+        afresh = f"to start afresh, delete {' and '.join(map(str, found))}"
+        if found:
+            self._read(host, found[0], lots_of, afresh)
         if not self.saved:
-            self._warn_of_account_lots()
-        elif path != self._path:
-            self._unnamed_path = path
+            self._report_account_lots()
+        elif found[0] in old_paths:
+            self._trader.log(
+                f"restored the variables from {found[0]}, which an earlier release saved on an unknown exchange. "
+                f"They are now kept in {self._path}; to start afresh, delete both files"
+            )
+        elif found[0] != self._path:
+            self._unnamed_path = found[0]
 
-    def _path_for(self, host: Live, run_name: str) -> Path:
+    def _path_for(self, host: LiveHost, run_name: str, account: str) -> Path:
         first, *others = self._legs
         setting = repr(run_name or self._template.get_parameters())
         setting += first.adapter.adjust + "".join(leg.key for leg in others)
-        name = f"{self._template.strategy_name}-{host.account_id}-{first.key}-{zlib.crc32(setting.encode()):08x}"
+        name = f"{self._template.strategy_name}-{account}-{first.key}-{zlib.crc32(setting.encode()):08x}"
         if host.marks.copy > 1:
             name += f"-{host.marks.copy}"
         return Path(get_folder_path("qaexchange"), f"{self._prefix}{name}.json")
 
-    def _warn_of_account_lots(self) -> None:
+    def _report_account_lots(self) -> None:
         for leg in self._legs:
             if leg.watch.position:
                 self._trader.log(
-                    f"warning: this run has no saved pos, so it takes the account's position of {leg.watch.position} "
-                    f"in {leg.watch.month}. The template may close those lots, even if they are manual or another "
-                    "run's; to keep them apart, give it its own account with --account. "
-                    f"Its variables are kept in {self._path}"
+                    f"this run has no saved pos, so it takes the account's position of {leg.watch.position} in "
+                    f"{leg.watch.month}. Its variables are kept in {self._path}"
                 )
             for former in leg.product.former if leg.product else ():
                 if former.position:
@@ -100,7 +114,7 @@ class Variables:
                 f"on_init: {', '.join(replaced)}. If only on_init computes one of them, remove it from `variables`"
             )
 
-    def _read(self, host: Live, path: Path, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
+    def _read(self, host: LiveHost, path: Path, lots_of: Callable[[dict[str, Any], Leg], float], afresh: str) -> None:
         template, legs, trader = self._template, self._legs, self._trader
         try:
             saved = json.loads(path.read_bytes())
@@ -109,10 +123,8 @@ class Variables:
             found = [(leg, state, float(lots_of(values, leg))) for leg, state in zip(legs, states, strict=True)]
             bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
             earlier = dict(saved.get("parameters", self._parameters))  # from 0.17.0
-        except FileNotFoundError:
-            return
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
-            raise StrategyError(f"cannot read {path}: {error}; delete it to start afresh") from None
+            raise StrategyError(f"cannot read {path}: {error}; {afresh}") from None
         missed = self._count_missed(host, bookmark, states)
         found = [(leg, state, lots + missed[leg]) for leg, state, lots in found]
         if later or not all(self._holds(state.contract, lots) for _, state, lots in found):
@@ -130,7 +142,7 @@ class Variables:
                 trader.log(f"pos in {leg.key} is {lots:g}, including {missed[leg]:+} from orders of an earlier run")
         self.missed_lots = missed
 
-    def _count_missed(self, host: Live, bookmark: Bookmark, states: Sequence[_SavedLeg]) -> Counter[Leg]:
+    def _count_missed(self, host: LiveHost, bookmark: Bookmark, states: Sequence[_SavedLeg]) -> Counter[Leg]:
         """Count the lots that the template has traded since a bookmark, and note the month that holds them now."""
         owners = {}
         for leg, state in zip(self._legs, states, strict=True):
@@ -152,7 +164,7 @@ class Variables:
         return not lots or (name in trader.watches and abs(lots) <= sum(trader.host.lots(name, lots > 0)))
 
     def save(self, *, only_changes: bool = False) -> None:
-        if self._path is None:
+        if self._path is None or self._files is None:
             return
         names = [name for name in self._template.variables if name not in ("inited", "trading")]
         bookmark = self._start
@@ -171,10 +183,9 @@ class Variables:
             return
         saved["time_ns"] = self._trader.host.now_ns()
         try:
-            (new := self._path.with_suffix(".new")).write_text(json.dumps(saved), "utf-8")
-            new.replace(self._path)
+            self._files.write(self._path, json.dumps(saved).encode(), self._path.with_suffix(".new"))
             if self._unnamed_path:
-                self._unnamed_path.unlink(missing_ok=True)
+                self._files.delete(self._unnamed_path)
                 self._unnamed_path = None
         except OSError as error:
             if not self._is_failing:

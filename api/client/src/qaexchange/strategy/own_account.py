@@ -1,0 +1,116 @@
+"""A run needs an account of its own. This module chooses the account, and warns once if somebody else trades there.
+
+No rule can make a shared account safe, because a manual close or a bust does not say whose lots went.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from qaexchange import errors, models
+from qaexchange.rest import SyncClient
+from qaexchange.strategy.live_host import LiveHost
+from qaexchange.strategy.marks import parse
+from qaexchange.strategy.records import StrategyError, is_expiry
+from qaexchange.strategy.stop_owner import Side, change_of, describe_lots, lots_by_side, side_of
+from qaexchange.strategy.trader import Trader
+
+LOOKUPS_MAX: Final = 200  # of the orders behind the lots that are held at the start
+
+
+def choose(accounts: Sequence[models.Account], wanted: str, run_name: str) -> models.Account:
+    """Return the account `wanted`, or else the only one, or else the one with the run's name. Raises StrategyError."""
+    if not accounts:
+        name = run_name if run_name.isidentifier() else "main"
+        raise StrategyError(f"you have no account; open one with `qaexchange account open {name} --cash 1000000`")
+    found = [account for account in accounts if wanted in ("", account.account_id, account.account_name)]
+    if run_name and not wanted and len(found) > 1:
+        found = [account for account in accounts if account.account_name == run_name]
+    if len(found) != 1:
+        raise StrategyError(choices(accounts))
+    return found[0]
+
+
+def choices(accounts: Sequence[models.Account]) -> str:
+    names = ", ".join(f"{account.account_id} ({account.account_name})" for account in accounts)
+    return f"choose one of your accounts with --account: {names}"
+
+
+class SharingWarning:
+    """Warns of the first lots, order or trade in the run's contracts that come from somebody else.
+
+    It never repeats a failed request, because a warning must not hold up the run's stops.
+    """
+
+    def __init__(self, host: LiveHost, trader: Trader, client: SyncClient) -> None:
+        self._host = host
+        self._trader = trader
+        self._client = client
+        self._has_warned = False
+        self._checked: set[str] = set()  # the contracts whose earlier lots were checked
+
+    def check_lots(self, positions: Iterable[models.Position]) -> None:
+        """Check the lots in the contracts that the run has begun to watch since the last call."""
+        contracts = self._trader.watches.keys() - self._checked
+        self._checked |= contracts
+        held = Counter({side: lots for side, lots in lots_by_side(positions).items() if lots and side[0] in contracts})
+        if self._has_warned or not held:
+            return
+        with suppress(errors.ClientError):
+            trades = {trade.order_id: trade for trade in self._trades_since_flat(held.copy())}
+            for trade in islice(trades.values(), LOOKUPS_MAX):
+                if self._is_foreign_trade(trade, or_former=True):
+                    side = side_of(trade)
+                    self._warn(f"its {describe_lots(side, held[side])} come partly or wholly from other orders")
+                    return
+
+    def check_order(self, order: models.Order) -> None:
+        if not self._has_warned and self._is_foreign(order, or_former=False):
+            self._warn(f"order {order.order_id} in {order.instrument_id} is not this strategy's")
+
+    def check_trades(self, trades: Iterable[models.Trade]) -> None:
+        """Check new trades, except those whose orders have been checked while they were live."""
+        for trade in trades:
+            if self._has_warned:
+                return
+            if trade.instrument_id not in self._trader.watches or trade.order_id in self._trader.placed:
+                continue
+            with suppress(errors.ClientError):
+                if self._is_foreign_trade(trade, or_former=False):
+                    self._warn(f"trade {trade.trade_id} in {trade.instrument_id} is not this strategy's")
+
+    def _trades_since_flat(self, lots: Counter[Side]) -> Iterator[models.Trade]:
+        """Yield the trades that have led to these lots, newest first, as far as the leader lists them."""
+        for trade in self._host.reader.listed_trades():
+            side, change = change_of(trade)
+            if lots[side] > 0 and not trade.busted:
+                lots[side] -= change
+                yield trade
+            if not +lots:
+                return
+
+    def _is_foreign_trade(self, trade: models.Trade, *, or_former: bool) -> bool:
+        if is_expiry(trade.trade_id) or not trade.order_id:
+            return False
+        return self._is_foreign(self._client.order(trade.order_id), or_former=or_former)
+
+    def _is_foreign(self, order: models.Order, *, or_former: bool) -> bool:
+        """With `or_former`, the unnamed run that this one has taken over counts as the same strategy."""
+        marks = self._host.marks
+        mark = parse(order.client_order_id or "")
+        if mark is None:
+            return getattr(order, "source", "") != "liquidation"  # a test's fake client may lack the field
+        if or_former and mark.strategy == marks.former:
+            return False
+        return not marks.is_own(order.order_id, mark)
+
+    def _warn(self, finding: str) -> None:
+        self._has_warned = True
+        self._trader.log(
+            f"warning: account {self._host.account_id} is shared: {finding}. This run may close lots or cancel orders "
+            "that are not its own. Give it an account of its own (`qaexchange account open NAME`, then --account NAME)"
+        )

@@ -1,0 +1,206 @@
+"""A run chooses an account of its own, and warns once if somebody else trades there."""
+
+import random
+from types import SimpleNamespace as Body
+
+import pytest
+
+from qaexchange import NewOrder, Strategy, errors
+from qaexchange.strategy import StrategyError, live
+from qaexchange.testing import Exchange
+from tests.api.client.test_live_strategy import NAME, failing
+from tests.api.client.test_saved_stops import Market, placing
+
+SHARED = "is shared"
+
+
+class TwoAccounts(Market):
+    def accounts(self):
+        return [Body(account_id="A1", account_name="main"), Body(account_id="A2", account_name="meal")]
+
+    def chosen(self, **options):
+        seen = []
+        self.run(placing(on_start=lambda strategy: seen.append(strategy._trader.host.account_id)), **options)
+        return seen[0]
+
+
+def test_a_name_chooses_its_account_unless_one_is_given():
+    assert TwoAccounts().chosen(name="meal") == "A2"
+    assert TwoAccounts().chosen(name="meal", account_id="main") == "A1"
+
+
+@pytest.mark.parametrize("options", [{}, {"name": "corn"}, {"name": "A2"}, {"name": "meal", "account_id": "corn"}])
+def test_another_name_chooses_none(options):
+    with pytest.raises(StrategyError, match=r"choose one of your accounts with --account: A1 \(main\), A2 \(meal\)$"):
+        TwoAccounts().chosen(**options)
+
+
+BIDDER = placing(on_start=lambda self: self.submit(NAME, "BUY", "OPEN", 1, 5))
+
+
+@pytest.mark.parametrize("earlier_name", ["meal", ""])
+@pytest.mark.parametrize("earlier", [placing((2, 90)), BIDDER], ids=["stops", "orders"])
+def test_a_name_does_not_abandon_what_its_run_has_saved_in_another_account(earlier, earlier_name):
+    market = TwoAccounts()
+    market.run(earlier, Market.kill, account_id="main", name=earlier_name)
+    with pytest.raises(StrategyError, match=r"choose one of your accounts with --account: .* or lots in A1"):
+        market.chosen(name="meal")
+    assert market.chosen(name="meal", account_id="meal") == "A2"
+
+
+@pytest.mark.parametrize("options", [{"name": "corn"}, {"parameters": {"risk": 2}}])
+def test_another_runs_stops_do_not_count(options):
+    market = TwoAccounts()
+    market.run(placing((2, 90)), account_id="main", **options)
+    market.run(placing(), account_id="main", name="meal", parameters={"risk": 3})
+    assert market.chosen(name="meal") == "A2"
+
+
+def test_a_later_unnamed_run_does_not_block_a_name():
+    market = TwoAccounts()
+    market.chosen(name="meal")
+    market.run(placing((2, 90)), account_id="main")
+    assert market.chosen(name="meal") == "A2"
+
+
+class Account(Market):
+    """Starts flat."""
+
+    def __init__(self):
+        super().__init__()
+        self.traded.clear()
+
+    def by_hand(self, lots, price=None, source="client"):
+        direction, offset = ("BUY", "OPEN") if lots > 0 else ("SELL", "CLOSE")
+        new = Body(volume=abs(lots), price=price, client_order_id="", direction=direction, offset=offset)
+        self.submit(new).source = source
+
+
+def trading(*amounts):
+    """Return a strategy that starts by opening or closing these lots."""
+
+    def on_start(self):
+        for lots in amounts:
+            self.submit(NAME, *(("BUY", "OPEN") if lots > 0 else ("SELL", "CLOSE")), abs(lots))
+
+    return placing(on_start=on_start)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_start_warns_if_somebody_else_has_traded_since_the_position_was_flat(seed, capsys):
+    dice = random.Random(seed)
+    account = Account()
+    is_shared = False
+    for _ in range(15):
+        lots = dice.choice([1, 2, -1, -account.lots] if account.lots else [1, 2])
+        trader = dice.choice(["run", "run", "run", "hand", "other run", "liquidation" if lots < 0 else "run"])
+        if trader.endswith("run"):
+            account.run(trading(lots), parameters={"risk": len(trader)})
+        else:
+            account.by_hand(lots, source=trader)
+        is_shared = bool(account.lots) and (is_shared or trader in ("hand", "other run"))
+        capsys.readouterr()
+        account.run(trading(), 100, parameters={"risk": len("run")})
+        assert capsys.readouterr().out.count(SHARED) == is_shared
+
+
+@pytest.mark.parametrize(("price", "finding"), [(5, "order O1 in"), (None, "trade ")])
+def test_a_run_warns_once_at_the_first_order_or_trade_of_somebody_else(price, finding, capsys):
+    def check(_):
+        assert SHARED not in capsys.readouterr().out
+
+    def by_hand(account):
+        account.by_hand(1, price)
+
+    Account().run(trading(2), 100, check, by_hand, by_hand, 100)
+    (line,) = [line for line in capsys.readouterr().out.splitlines() if SHARED in line]
+    assert f"warning: account A1 is shared: {finding}" in line
+
+
+def test_a_resting_order_is_reported_before_on_start_can_cancel_it(capsys):
+    account = Account()
+    account.by_hand(1, 5)
+    account.run(placing(on_start=lambda self: self.log("started")))
+    assert capsys.readouterr().out.splitlines()[0].count(SHARED) == 1
+
+
+def test_orders_and_trades_in_other_contracts_raise_no_warning(capsys):
+    def elsewhere(account):
+        account.by_hand(1, 5)
+        account.by_hand(1)
+        for record in (*account.resting.values(), *account.traded):
+            record.instrument_id = "SHFE.cu2105"
+
+    Account().run(trading(), elsewhere, 100)
+    assert SHARED not in capsys.readouterr().out
+
+
+def test_an_expiry_raises_no_warning(capsys):
+    def expire(account):
+        account.sell(2)
+        vars(account.traded[0]).update(trade_id="E1", order_id="E1")
+
+    Account().run(trading(2), expire, 100)
+    assert SHARED not in capsys.readouterr().out
+
+
+def test_the_orders_of_a_killed_run_and_of_the_unnamed_run_are_the_strategys_own(capsys):
+    account = Account()
+    account.run(trading(2))
+    account.run(BIDDER, Market.kill)
+    account.run(trading(), Market.kill, name="meal")
+    account.run(trading(), lambda _: account.fill("O1", 1), name="meal", parameters={"risk": 2})
+    account.run(trading(), name="meal", parameters={"risk": 3})
+    assert account.lots == 3
+    assert SHARED not in capsys.readouterr().out
+
+
+def test_a_failed_lookup_does_not_hold_up_the_stops():
+    account = Account()
+    account.by_hand(2)
+    order = account.order
+    account.order = lambda order_id: failing(errors.Unavailable("busy"))() if order_id == "O0" else order(order_id)
+    account.run(placing((2, 90)), 90)
+    assert account.lots == 0
+
+
+class Holder(Strategy):
+    instruments = ("rb",)
+
+    def __init__(self, trader, lots):
+        self.lots = lots
+        self.lines = []
+        self.host = live.Live(self, trader.client, trader.account_id)
+        self._trader.print_line = self.lines.append
+        self.host._begin()
+
+    def on_start(self):
+        if self.lots:
+            self.submit("rb", "BUY", "OPEN", self.lots)
+
+    def turn(self):
+        self.host._advance([self.host._tick(name) for name in self.host._followed()], True)
+        return [line for line in self.lines if SHARED in line]
+
+
+@pytest.mark.integration
+def test_on_an_exchange_only_manual_trading_warns():
+    with Exchange() as exchange:
+        old = exchange.quote("rb", 3000)
+        rolled, shared = exchange.trader(), exchange.trader()
+        liquidated = exchange.trader(cash=20_000)
+        runs = {trader.account_id: Holder(trader, 2) for trader in (rolled, shared, liquidated)}
+        shared.client.submit(NewOrder(shared.account_id, old, "BUY", "OPEN", 1, 3010))
+        liquidated.client.withdraw(
+            liquidated.account_id, int(liquidated.client.account(liquidated.account_id).available) - 50
+        )
+        exchange.quote(old, 2900)
+        assert any(order.source == "liquidation" for order in liquidated.client.orders(liquidated.account_id).items)
+        exchange.settle(roll="rb2705")
+        for _ in range(3):
+            exchange.quote(old, 2900)
+            new = exchange.quote("rb2705", 2800)
+            runs[rolled.account_id].turn()
+        assert [row.instrument_id for row in rolled.positions() if row.volume_long] == [new]
+        assert [len(run.turn()) for run in runs.values()] == [0, 1, 0]
+        assert Holder(rolled, 0).turn() == []
