@@ -1,10 +1,10 @@
-"""The dependencies of the API server. `node.app` builds them and passes them to `api.server.serve_api`."""
+"""The dependencies of the API server. `node.parts.api_context` builds them for `api.server.serve_api`."""
 
 from __future__ import annotations
 
 import secrets
 import ssl
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 from functools import partial
@@ -19,6 +19,7 @@ from api.ports import (
     BackupsPort,
     Clock,
     DiskSpace,
+    HealthPort,
     LivePort,
     MemberRules,
     PlayerPort,
@@ -27,6 +28,7 @@ from api.ports import (
     ReplicaPort,
     StatsPort,
     TracerPort,
+    Unmonitored,
 )
 from api.settings import ApiSettings, FundingSettings
 from api.supervisor import Supervisor
@@ -34,7 +36,7 @@ from node.exchange.commands import Terms
 from node.exchange.funds.returns import Revaluations
 from node.exchange.machine import Machine
 from node.market.tape import Tape
-from qaexchange.bodies.admin.cluster import Problem, ScheduledBackups
+from qaexchange.bodies.admin.cluster import ScheduledBackups
 from storage.release import RELEASE
 
 
@@ -94,22 +96,15 @@ class ApiContext:
     workers: int = 0  # number of API worker processes
     worker_command: Sequence[str] = ()  # command line that starts an API worker
     begun: Callable[[], bool] = field(default=lambda: True)  # whether the exchange has been bootstrapped
-    history_fetching: Callable[[], bool] = field(default=bool)  # missing history is expected from a running node
-    history_sources: Callable[[], Sequence[str]] = field(default=tuple)  # members that may have the missing history
+    # Programs may pass the fields above by position, so new ones go below.
+    health: HealthPort = field(default_factory=Unmonitored)
     evicted_counts: dict[bytes, int] = field(default_factory=dict)  # the cache of `api.queries.evicted_orders`
     ctp_port: Callable[[], int | None] = field(default=lambda: None)  # of the CTP front of `qaexchange up`
-    invariant_broken: Callable[[], bool] = field(default=bool)  # in the last snapshot that was written or loaded
-    config_warnings: Callable[[], list[str]] = field(default=list)  # edits of cluster.toml that had no effect
-    blocked_commands: int = 0  # failed commands whose repeats this node rejects
     live: LivePort | None = None  # None: live prices cannot be played
     # Await these before reading an instrument's quotes or chart. The generated market makes them on first use.
     prepare_quotes: Callable[..., Awaitable[object]] = _nothing_to_prepare  # takes any number of instrument ids
     prepare_chart: Callable[[str], Awaitable[bool]] = _nothing_to_prepare  # False: try again
     holidays: frozenset[date] = frozenset()  # of `cluster.toml`, for a calendar that a request adds
-    pause_warning: Callable[[], str] = field(default=str)  # names contracts whose stops have waited long for quotes
-    # Called for each accepted connection, with whether the node was at its limit of connections.
-    # Also called with True when the node holds new connections back in a rush.
-    count_connection: Callable[[bool], None] = field(default=lambda _is_full: None)
     # Returns the terms that `cluster.toml` gives the new months of EXCHANGE.product, or None if it lists none.
     configured_terms: Callable[[str], Terms | None] = field(default=lambda _product_id: None)
     password_threads: int = 1  # passwords that may be hashed at once
@@ -118,5 +113,3 @@ class ApiContext:
     # The cache of `api.queries.flow_values`: trading day -> the version of its history, and the result.
     revaluations: dict[int, tuple[object, Revaluations]] = field(default_factory=dict)
     server_errors: ServerErrors = field(default_factory=ServerErrors)
-    more_problems: Callable[[], Iterable[Problem]] = field(default=tuple)  # of parts that the API does not know
-    shared_settings: Callable[[], dict[str, str]] = field(default=dict)  # checksums that the leader compares

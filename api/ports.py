@@ -25,7 +25,7 @@ from consensus.ports import (
     Timings,
 )
 from node.exchange.commands import StartPlayback
-from qaexchange.bodies.admin.cluster import ScheduledBackups
+from qaexchange.bodies.admin.cluster import Problem, ScheduledBackups
 
 Outcome = list[Receipt] | ConsensusError
 
@@ -402,6 +402,62 @@ class MemberRules:
     keeps_up: bool = True  # False if it says that its history is behind, or has stalled lately
     is_stalled: bool = False  # it says that its history or the disk of its log is stalled now
     settings: dict[str, str] | None = None  # checksums by key; None if it did not send them
+
+
+class HealthPort(Protocol):
+    """What a node knows about its own health."""
+
+    def problems(self, status: ReplicaStatus) -> list[Problem]:
+        """Return the node's current problems, the most severe first."""
+
+    def is_fetching_history(self) -> bool:
+        """Return True if missing history is expected from a running node."""
+
+    def history_sources(self) -> Sequence[str]:
+        """Return the members that may have the missing history."""
+
+    def is_invariant_broken(self) -> bool:
+        """Return True if the last snapshot that was written or loaded breaks an invariant."""
+
+    def pause_warning(self) -> str:
+        """Name the contracts whose stops have waited long for quotes, or return an empty string."""
+
+    def blocked_commands(self) -> int:
+        """Return the number of failed commands whose repeats this node rejects."""
+
+    def settings_checksums(self) -> dict[str, str]:
+        """Return the checksums of the settings that the leader compares."""
+
+    def count_connection(self, is_full: bool) -> None:
+        """Count an accepted connection. `is_full` means that the node is at its limit, or holds connections back."""
+
+
+class Unmonitored:
+    """The `HealthPort` of an API server that runs without a node around it."""
+
+    def problems(self, status: ReplicaStatus) -> list[Problem]:
+        return []
+
+    def is_fetching_history(self) -> bool:
+        return False
+
+    def history_sources(self) -> Sequence[str]:
+        return ()
+
+    def is_invariant_broken(self) -> bool:
+        return False
+
+    def pause_warning(self) -> str:
+        return ""
+
+    def blocked_commands(self) -> int:
+        return 0
+
+    def settings_checksums(self) -> dict[str, str]:
+        return {}
+
+    def count_connection(self, is_full: bool) -> None:
+        pass
 
 
 class Clock(Protocol):

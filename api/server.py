@@ -199,7 +199,7 @@ async def serve_api(
             nursery.start_soon(partial(trio.serve_listeners, serve_fix, paced, handler_nursery=connections))
         task_status.started(bound)
         try:
-            report_full = partial(context.count_connection, True)
+            report_full = partial(context.health.count_connection, True)
             paced = [PacedListener(one, on_rush=report_full) for one in listeners]
             await trio.serve_listeners(partial(_serve_connection, server), paced, handler_nursery=connections)
         finally:
@@ -223,7 +223,7 @@ async def _serve_connection(server: ApiServer, accepted: trio.SocketStream) -> N
     is_full = services.connections.count >= services.connections.limit
     is_reserved = files.is_reserved(accepted.socket.fileno())
     if is_full or not is_reserved:  # otherwise something else has used up the files
-        services.context.count_connection(is_full)
+        services.context.health.count_connection(is_full)
     if is_reserved:
         services.context.server_errors.count(NO_FILES)
         return

@@ -9,16 +9,21 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Final, ParamSpec, TypeVar
 
 import trio
+
+from api.monitoring.problems import report
+from qaexchange.bodies.admin.cluster import Problem
 
 log = logging.getLogger(__name__)
 
 BACKOFF_MIN_S: Final = 1.0
 BACKOFF_MAX_S: Final = 60.0
 LOG_INTERVAL_S: Final = 60.0  # between two tracebacks of one guarded callback
+TASK_FAILING_S: Final = 180.0  # a task that keeps failing does so about once a minute
+TASK_FAILED_S: Final = 900.0  # the window of ExchangeTaskFailing
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -72,3 +77,12 @@ class Supervisor:
         """Count a background task's failure in the metrics, when the task has handled and logged it itself."""
         self.failures[name] = self.failures.get(name, 0) + 1
         self.failed_at[name] = time.monotonic()
+
+    def problems(self, node: str) -> Iterator[Problem]:
+        advice = "its log has the cause; see docs/alerts.md#exchangetaskfailing"
+        for task, failed_at in sorted(self.failed_at.items()):
+            age_s = time.monotonic() - failed_at
+            if age_s < TASK_FAILING_S:
+                yield from report("task_failing", f"its task `{task}` has just failed, and {advice}", node)
+            elif age_s < TASK_FAILED_S:
+                yield from report("task_failed", f"its task `{task}` failed some minutes ago, and {advice}", node)

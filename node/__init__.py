@@ -1,6 +1,6 @@
-"""One exchange node as a process. `app` wires its components together.
+"""One exchange node as a process. `app` runs its `parts`, and `process` handles its signals and exit status.
 
-* `exchange`: the deterministic state machine; `native` compiles it with mypyc
+* `exchange`: the deterministic state machine; `native` compiles it with mypyc; `state_machine` connects it to Raft
 * `market`: views of trading data; `terms`: instrument definitions as users write them
 * `history`, `snapshots`, `backup`: queryable history, state snapshots and backups
 * `rescue`: rejects a logged command that stops every node

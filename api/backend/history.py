@@ -39,10 +39,10 @@ async def rows(
         await prepare_chart(context, charted)
     has_met_gap = False
     while True:
-        late = trio.current_time() >= (last_try if context.history_fetching() else end)
+        late = trio.current_time() >= (last_try if context.health.is_fetching_history() else end)
         is_final = late or not context.history_gaps()
         # Rows that no node has may be missing for ever, so only the queries of their tables wait for them.
-        if is_final or not (has_met_gap or context.history_fetching()):
+        if is_final or not (has_met_gap or context.health.is_fetching_history()):
             try:
                 if series is not None:
                     answer = await run_series(context, {"sql": sql, **series}, SCOPE, whose)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from api.settings import ApiSettings
 from consensus.ports import STALLED_S, Member, ReplicaStatus
 
 DISK_STALLED: Final = f"its log has waited over {STALLED_S:g} s for a sync; its disk is hung or very slow"
@@ -146,3 +147,13 @@ def staleness_ms(status: ReplicaStatus) -> float | None:
         if peer.name == status.leader:
             return peer.heard_ms
     return None
+
+
+def forwarding_fault(settings: ApiSettings, status: ReplicaStatus) -> str:
+    """Say why this follower cannot forward its clients' requests, or return an empty string."""
+    if not (settings.forward_to_leader and is_leaders_api_closed(status)):
+        return ""
+    return (
+        f"cannot reach the API of the leader {status.leader}, so the requests that it forwards fail; check the "
+        "firewalls between their `api` addresses"
+    )

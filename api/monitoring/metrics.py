@@ -172,7 +172,7 @@ METRICS: Final = (
     MetricSpec("1 if the node restarted interpreted because its compiled code failed",
                lambda seen: seen.stats.compiled_failed, metric="compiled_failed"),
     MetricSpec("1 if the last snapshot that the node wrote or loaded breaks an invariant of the exchange",
-               lambda seen: seen.context.invariant_broken(), metric="invariant_broken"),
+               lambda seen: seen.context.health.is_invariant_broken(), metric="invariant_broken"),
     MetricSpec("1 if a calendar's list of holidays is about to run out",
                lambda seen: bool(seen.context.holiday_warning()),
                metric="calendar_ends"),

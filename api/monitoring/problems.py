@@ -1,7 +1,7 @@
 """The kinds of problems that a node reports.
 
 If users get errors or data is at risk, an alert fires, and `doctor` says the same. A node therefore has one list of its
-current problems (`problem_list`), which the log, `status`, `doctor`, the console and `qaexchange_problem` all read.
+current problems (`node.parts.health`), which the log, `status`, `doctor`, the console and `qaexchange_problem` read.
 
 The command line uses this module to describe nodes that have no such list, so it must stay quick to import.
 """

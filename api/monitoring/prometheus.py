@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final, Literal, get_args
 
 from api.errors import CATALOGUE
 from api.monitoring.metrics import METRICS, MS, MetricSpec, NodeSample
-from api.monitoring.problem_list import current_problems
 from api.monitoring.problems import KINDS
 from api.services import Services
 from consensus.ports import Durations, MemberFault, Timings
@@ -137,7 +136,7 @@ def _member_faults(seen: NodeSample) -> Values:
 
 
 def _problems(seen: NodeSample) -> Values:
-    present = {problem.kind for problem in current_problems(seen.context, seen.status, seen.services.warnings)}
+    present = {problem.kind for problem in seen.context.health.problems(seen.status)}
     return [((name, kind.severity, kind.alert), name in present) for name, kind in KINDS.items()]
 
 

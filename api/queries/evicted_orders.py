@@ -177,7 +177,7 @@ async def _read(
 
 def _lasting_gaps(context: ApiContext) -> Sequence[tuple[int, int]]:
     """Return the gaps in the history that no running node can fill. Raises ApiError while others are being filled."""
-    if context.history_fetching():
+    if context.health.is_fetching_history():
         raise ApiError(
             SERVICE_UNAVAILABLE,
             "this node is still fetching the history that holds older orders; try again",

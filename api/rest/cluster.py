@@ -19,6 +19,7 @@ from api.identity.redaction import redacted
 from api.limits.pacing import pace
 from api.monitoring.health import (
     faults,
+    forwarding_fault,
     is_leaders_api_closed,
     member_fault,
     passes_transfers_on,
@@ -28,7 +29,6 @@ from api.monitoring.health import (
 )
 from api.monitoring.history_copies import describe_gaps, removal_problem
 from api.monitoring.metrics import NodeSample, json_metrics
-from api.monitoring.problem_list import current_problems, forwarding_fault
 from api.monitoring.prometheus import CONTENT_TYPE, exposition
 from api.ports import MemberHistory
 from api.rest import rules
@@ -94,16 +94,16 @@ async def caught_up(call: Call) -> Result:
         reasons.append(
             f"this node is catching up with {status.leader}, and has applied the log up to entry {status.applied_index}"
         )
-    if not reasons and call.context.history_fetching():
+    if not reasons and call.context.health.is_fetching_history():
         reasons.append(f"this node is fetching {describe_gaps(_own_history(call.context))} from the other nodes")
-    if fault := forwarding_fault(call.context, status):
+    if fault := forwarding_fault(call.context.settings, status):
         reasons.append(f"this node {fault}")
     return _verdict(status, reasons, "ok")
 
 
 def _own_history(context: ApiContext) -> MemberHistory:
     version = context.replica.status().membership_version
-    return MemberHistory(context.machine.index, version, context.history_gaps(), context.history_sources())
+    return MemberHistory(context.machine.index, version, context.history_gaps(), context.health.history_sources())
 
 
 def _verdict(status: ReplicaStatus, reasons: list[str], word: str) -> Result:
@@ -154,6 +154,7 @@ async def cluster(call: Call) -> Result:
         known = row["match_index"]
         row["lag"] = status.last_index - known if known is not None else None
         members.append(row)
+    problems = context.health.problems(status)
     return Result(
         {
             "cluster_id": context.cluster,
@@ -189,21 +190,21 @@ async def cluster(call: Call) -> Result:
             "signing_keys": list(context.keys.keys),
             "node_key": signer.kid if (signer := context.keys.nodes.signer) is not None else None,
             "history_gaps": context.history_gaps(),
-            "invariant_broken": context.invariant_broken(),  # not its description, which may name accounts
-            "history_fetching": context.history_fetching(),
-            "history_sources": context.history_sources(),
+            "invariant_broken": context.health.is_invariant_broken(),  # not its description, which may name accounts
+            "history_fetching": context.health.is_fetching_history(),
+            "history_sources": context.health.history_sources(),
             "backups": context.scheduled_backups(),
             "disk_room": context.disk().room,
             "disk_warning": context.disk().warning or None,
             "holiday_warning": context.holiday_warning() or None,
-            "config_warnings": context.config_warnings(),
-            "settings": context.shared_settings(),
+            "config_warnings": [problem.text for problem in problems if problem.kind == "config_edit"],
+            "settings": context.health.settings_checksums(),
             "settlement_warning": context.settlement_warning() or None,
-            "pause_warning": context.pause_warning() or None,
+            "pause_warning": context.health.pause_warning() or None,
             "has_real_prices": has_real_prices(context.machine),
             "plays_only_recording": context.machine.playback.active and not context.machine.generator.running,
             "risk_warning": call.services.warnings.text() or None,
-            "problems": current_problems(context, status, call.services.warnings),
+            "problems": problems,
             "refused_links": status.refused_links,
             "installs": [
                 {
@@ -219,7 +220,7 @@ async def cluster(call: Call) -> Result:
             "membership_committed": status.membership_committed,
             "removed": status.removed,
             "forming": status.forming,
-            "blocked_commands": context.blocked_commands,
+            "blocked_commands": context.health.blocked_commands(),
             "members": members,
             "forwards": context.settings.forward_to_leader,
             "compiled": not context.vitals.interpreted_because,

@@ -12,7 +12,7 @@ from chaos.scenarios.scenario import Scenario
 from chaos.traffic import Stuck
 from node.local.cluster import describe_exit
 
-FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.app`)
+FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.process`)
 _FUSE: Final = frozenset({"fuse"})
 
 

@@ -51,9 +51,9 @@ class ShiftedNode(Node):
         self._shifted = ShiftedClock(self._directory)
         super().__init__(config, name, clock=self._shifted, rng=random.SystemRandom())
         if level := os.environ.get(plan.RULES_LEVEL_VARIABLE):
-            self._member_versions.initial_level_max = int(level)
+            self.parts.cluster.members.initial_level_max = int(level)
         self._caught_up_day = 0
-        quotes = _Quotes(self._live, self.machine, self._catch_up, self._submit)
+        quotes = _Quotes(self.parts.market.live, self.machine, self._catch_up, self._submit)
         self.context = replace(self.context, clock=SystemClock(), live=quotes)
         self.replica.screen = lambda commands: [self._with_real_deadline(raw) for raw in commands]
 
@@ -76,7 +76,7 @@ class ShiftedNode(Node):
         if machine.trading_day != self._caught_up_day:
             is_first_day = not machine.settlements.results
             await self._advance_to(opening_ns(machine.trading_day))
-            for commands in () if is_first_day else filter(None, self._rollover.batches()):
+            for commands in () if is_first_day else filter(None, self.parts.market.rollover.batches()):
                 await self._submit(commands)
             self._caught_up_day = machine.trading_day
         if machine.time_ns < planned.time_ns:
@@ -89,7 +89,11 @@ class ShiftedNode(Node):
         """Jump to a time and close the bars before it. Stop on the way for whatever must happen at its own time."""
         machine = self.machine
         for _ in range(STOPS_MAX):
-            moments = (sessions.due_ns(machine), triggers.due_ns(machine), self._clock_advancer._tick_due_ns())
+            moments = (
+                sessions.due_ns(machine),
+                triggers.due_ns(machine),
+                self.parts.market.clock_advancer._tick_due_ns(),
+            )
             stop_ns = min([until_ns, *filter(None, moments)])
             if stop_ns == until_ns:
                 break

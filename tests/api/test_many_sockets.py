@@ -13,6 +13,7 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from math import inf
+from unittest import mock
 
 import httpx
 import pytest
@@ -101,7 +102,7 @@ async def test_a_node_that_holds_connections_back_counts_as_full(
     monkeypatch.setattr("api.limits.listener.SLOW_TURN_S", -inf if is_slow else inf)
     monkeypatch.setattr("api.limits.listener.has_backlog", lambda: has_backlog)
     counted = []
-    context = replace(node.context, count_connection=counted.append)
+    context = replace(node.context, health=mock.Mock(count_connection=counted.append))
     async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
         port = await nursery.start(partial(serve_api, context, host="127.0.0.1", port=0))
         for _ in range(clients):

@@ -168,11 +168,11 @@ async def the_backup_directory_is_not_mounted(cluster: Nodes) -> AsyncIterator[N
     text = file.read_text()
     file.write_text(with_table(text, "backup", {"to": "not-mounted"}))
     for _ in range(2):  # the first check only announces that the node takes part
-        await cluster.alive["n3"]._backup_scheduler.look()
+        await cluster.alive["n3"].parts.backups.scheduler.look()
     yield
     file.write_text(text)
     for node in cluster.alive.values():
-        await node._backup_scheduler.look()
+        await node.parts.backups.scheduler.look()
 
 
 @cause("ExchangeLeaderUnsteady")
@@ -215,7 +215,7 @@ async def a_background_task_raises(cluster: Nodes) -> AsyncIterator[None]:
     async def broken() -> None:
         raise RuntimeError("injected")
 
-    await cluster.restart("n3", lambda node: setattr(node._rollover, "run", broken))
+    await cluster.restart("n3", lambda node: setattr(node.parts.market.rollover, "run", broken))
     yield
     await cluster.restart("n3")
 
@@ -277,7 +277,7 @@ async def a_disk_fills(cluster: Nodes) -> AsyncIterator[None]:
 @cause("ExchangeProblem", "ExchangeCriticalProblem")
 async def disks_pass_the_configured_limits(cluster: Nodes) -> AsyncIterator[None]:
     leader = await cluster.settled()
-    low, full = (node._disk for node in cluster.alive.values() if node is not leader)
+    low, full = (node.parts.cluster.disk for node in cluster.alive.values() if node is not leader)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(low, "_free", lambda _: (low._limits.low_megabytes - 1) * 2**20)
         patch.setattr(full, "_free", lambda _: 0)

@@ -13,12 +13,12 @@ import msgspec
 import pytest
 import trio
 
-from api import cancellation
+from api import cancellation, supervisor
 from api.errors import ApiError
 from api.limits import files
 from api.limits.connections import Connections
 from api.limits.defaults import METRICS_S
-from api.monitoring import problem_list
+from api.monitoring.health import forwarding_fault
 from api.monitoring.problems import CRITICAL, KINDS, WARNING
 from api.monitoring.server_errors import ServerErrors
 from api.ports import Requester
@@ -217,9 +217,9 @@ async def test_query_processes_cannot_load_a_library(start, shown, tmp_path, mon
         for library in libraries:
             library.unlink()
         await until(lambda: "queries_failing" not in kinds(node))  # without another query
-        monkeypatch.setattr(problem_list, "TASK_FAILING_S", 0)
+        monkeypatch.setattr(supervisor, "TASK_FAILING_S", 0)
         assert kinds(node) & {"task_failing", "task_failed"} == {"task_failed"}
-        monkeypatch.setattr(problem_list, "TASK_FAILED_S", 0)
+        monkeypatch.setattr(supervisor, "TASK_FAILED_S", 0)
         assert "task_failed" not in kinds(node)
 
 
@@ -229,20 +229,20 @@ async def test_the_generator_hangs(start, shown):
 
         def pass_three_minutes():
             for _ in range(quote_probe.SILENT_CHECKS + 1):
-                node._quote_probe.check()
+                node.parts.market.quote_probe.check()
 
         def has_recovered():
-            node._quote_probe.check()
+            node.parts.market.quote_probe.check()
             return "generator_silent" not in kinds(node)
 
         pass_three_minutes()
         assert "generator_silent" not in kinds(node), "it has not been started"
         released = trio.Event()
-        node._generator.step = released.wait
+        node.parts.market.generator.step = released.wait
         await cluster.apply(SetGenerator(True, 7, 0))
         pass_three_minutes()
         await shown(cluster, node, "generator_silent", "has not quoted")
-        del node._generator.step
+        del node.parts.market.generator.step
         released.set()
         await until(has_recovered)
 
@@ -252,7 +252,7 @@ async def test_a_stop_waits_for_quotes(start, shown, monkeypatch):
     monkeypatch.setattr(long_pauses, "LONG_MINUTES", 0)
     name = SHARE["instrument_id"]
     async with start(instruments=[SHARE]) as (cluster, node):
-        node._generator.step = trio.sleep_forever
+        node.parts.market.generator.step = trio.sleep_forever
         node.replica.before_proposal = lambda _commands: None
         _, account = await cluster.trader(1_000_000)
         ticks = node.machine.instruments[name].pre_settlement_ticks
@@ -264,11 +264,11 @@ async def test_a_stop_waits_for_quotes(start, shown, monkeypatch):
             PlaceConditional(account, name, BUY, Offset.OPEN, 1, *terms),
             PlaySnapshot(name, 2, [], [], []),
         )
-        node._long_pauses.check()
+        node.parts.market.long_pauses.check()
         assert "stops_waiting" in kinds(node)
         await shown(cluster, node, "stops_waiting", "stops or liquidations have waited")
         await cluster.apply(PlaySnapshot(name, 3, *book, []))
-        node._long_pauses.check()
+        node.parts.market.long_pauses.check()
         assert "stops_waiting" not in kinds(node)
 
 
@@ -276,7 +276,7 @@ async def test_a_stop_waits_for_quotes(start, shown, monkeypatch):
 async def test_the_log_files_are_deleted(start, shown, monkeypatch):
     monkeypatch.setattr(log_probe, "POLL_S", 0.05)
     async with start() as (cluster, node):
-        assert not node._log_probe._is_empty()
+        assert not node.parts.cluster.log_probe._is_empty()
         for path in cluster.config.node_dir("n1").glob("raft/*.wal"):
             path.unlink()
         await shown(cluster, node, "log_deleted", "log files were deleted")
@@ -306,7 +306,7 @@ async def test_a_firewall_closes_ports(start, shown, monkeypatch):
         follower = next(node for node in cluster.alive.values() if node is not leader)
         for node in cluster.alive.values():
             for _ in range(port_probe.CLOSED_CHECKS):
-                await node._port_probe.check()
+                await node.parts.cluster.port_probe.check()
         await until(lambda: not (kinds(leader) | kinds(follower)) & {"fix_closed", "ctp_closed"})
         fix = cluster.config.node(leader.context.node).fix
         connect = trio.open_tcp_stream
@@ -321,15 +321,14 @@ async def test_a_firewall_closes_ports(start, shown, monkeypatch):
 
         with monkeypatch.context() as patch:
             patch.setattr(trio, "open_tcp_stream", firewall)
-            patch.setattr(follower._api_handover, "_responds", never_responds)
+            patch.setattr(follower.parts.cluster.api_handover, "_responds", never_responds)
             await front.aclose()
             await shown(cluster, follower, "fix_closed", f"FIX port {fix} is closed")
             await shown(cluster, leader, "ctp_closed", f"{address} is closed")
             await shown(cluster, follower, "leader_api_closed", "the requests that it forwards fail")
             assert (await get(cluster, follower, "/health/caught-up")).status_code == 503
             redirecting = msgspec.structs.replace(follower.context.settings, forward_to_leader=False)
-            context = replace(follower.context, settings=redirecting)
-            assert problem_list.forwarding_fault(context, follower.replica.status()) == ""
+            assert forwarding_fault(redirecting, follower.replica.status()) == ""
         await until(lambda: not kinds(follower) & {"fix_closed", "leader_api_closed"})
 
 
@@ -340,9 +339,9 @@ async def test_a_follower_has_other_settings_and_refuses_sockets(start, shown, m
     async with start(nodes=3, raft=PATIENT) as (cluster, leader):
         follower = next(node for node in cluster.alive.values() if node is not leader)
         closed = msgspec.structs.replace(cluster.config.api, open_registration=False)
-        follower._config = replace(cluster.config, api=closed)
+        follower.parts.settings._config = replace(cluster.config, api=closed)
         await shown(cluster, leader, "settings_differ", "`[api] open_registration`")
-        follower._config = cluster.config
+        follower.parts.settings._config = cluster.config
         await until(lambda: "settings_differ" not in kinds(leader))
 
         monkeypatch.setattr(files, "has_room_beside", lambda _: False)

@@ -74,11 +74,11 @@ async def test_an_edit_that_needs_a_restart_is_named_until_it_is_undone(tmp_path
         text = with_table(path.read_text("utf-8"), "backup", {"keep_last": 28})  # needs no restart
         path.write_text(with_table(text, "api", {"open_registration": False}), "utf-8")
         await exchange.poll()
-        (warning,) = exchange.members["n1"].context.config_warnings()
+        (warning,) = exchange.members["n1"].parts.settings.warnings()
         assert "`[api] open_registration`" in warning
         path.write_text(text, "utf-8")
         await exchange.poll()
-        assert exchange.members["n1"].context.config_warnings() == []
+        assert exchange.members["n1"].parts.settings.warnings() == []
 
 
 def test_backup_schedule_says_that_nodes_from_bundles_need_the_change(tmp_path, capsys):

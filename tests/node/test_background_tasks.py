@@ -18,7 +18,6 @@ from api.sockets.klines import Klines
 from api.supervisor import Supervisor
 from api.workers.pool import WorkerPool
 from consensus.errors import Fatal
-from node.app import Node, _stop_on_storage_error
 from node.backup.log_shipping import LogShipper
 from node.backup.scheduler import BackupScheduler
 from node.history.archiver import Archiver
@@ -26,6 +25,9 @@ from node.history.query_pool import QueryPool
 from node.history.repair import HistoryRepairer
 from node.live.leader import LivePrices
 from node.native import build
+from node.parts.history import _stop_on_storage_error
+from node.parts.market import MarketPart
+from node.parts.security import SecurityPart
 from node.playback.player import Player
 from node.runtime import huge_pages
 from node.runtime.gc import Collector
@@ -53,10 +55,10 @@ TASKS = {
     "archive": (Archiver, "run"),
     "backups": (BackupScheduler, "run"),
     "log_shipping": (LogShipper, "run"),
-    "bootstrap": (Node, "_bootstrap"),
+    "bootstrap": (MarketPart, "_bootstrap"),
     "cancel_on_disconnect": (SessionRegistry, "run"),
     "config_edits": (ConfigEdits, "run"),
-    "certificate_reload": (Node, "_reload_certificate"),
+    "certificate_reload": (SecurityPart, "_reload_certificate"),
     "clock": (ClockAdvancer, "run"),
     "compilation": (build, "run"),
     "diff_main_contracts": (MainContractTracker, "run"),
@@ -70,7 +72,7 @@ TASKS = {
     "api_handover": (ApiHandover, "run"),
     "history_repair": (HistoryRepairer, "run"),
     "huge_pages": (huge_pages, "run"),
-    "key_reload": (Node, "_reload_keys"),
+    "key_reload": (SecurityPart, "_reload_keys"),
     "klines": (Klines, "run"),
     "live_prices": (LivePrices, "run"),
     "logins": (login_watch, "run"),

@@ -49,8 +49,8 @@ async def kill_the_leader_during_settlement(cluster: harness.Nodes) -> str:
         (user,) = await cluster.apply(RegisterUser(f"idle{number}", "$2b$hash"))
         await cluster.apply(*(OpenAccount(user.user_id, f"a{one}", 0) for one in range(100)))
     leader = await cluster.settled()
-    wait_s = leader._clock_advancer._wait_s
-    leader._clock_advancer._wait_s = lambda: 0.01 if leader.machine.settlements.running else wait_s()
+    wait_s = leader.parts.market.clock_advancer._wait_s
+    leader.parts.market.clock_advancer._wait_s = lambda: 0.01 if leader.machine.settlements.running else wait_s()
     reach(cluster, KILL, "15:30")
     await until(lambda: all(node.machine.settlements.running for node in cluster.alive.values()))
     await cluster.kill(leader.context.node)

@@ -1,6 +1,6 @@
 """Distributes each applied log entry to the subscribers of private events, market data and other updates.
 
-`node.app` calls `publish` after each apply, on every node and from the start of the log. It does so even without
+`node.state_machine` calls `publish` after each apply, on every node and from the start of the log, even without
 listeners, because stream sequence numbers are derived from the log. The cost is then O(events).
 """
 

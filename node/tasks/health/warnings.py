@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from api.monitoring.problem_list import lagging
+from api.monitoring import problems
 from consensus.ports import ReplicaStatus
 from qaexchange.bodies.admin.cluster import Problem
 
@@ -50,16 +50,25 @@ class WarningLogger:
             del self._logged[subject]
 
 
-def log_lines(problems: Iterable[Problem]) -> Iterator[tuple[str, str]]:
+def log_lines(current: Iterable[Problem]) -> Iterator[tuple[str, str]]:
     """Yield the subject and the log line for each kind of problem and node."""
     texts: dict[str, list[str]] = {}
-    for problem in problems:
+    for problem in current:
         subject = f"problem {problem.kind}"
         if problem.node is not None:
             subject += f" of {problem.node}"
         texts.setdefault(subject, []).append(problem.text)
     for subject, parts in texts.items():
         yield subject, f"{subject}: {' | '.join(parts)}"
+
+
+def lagging(status: ReplicaStatus) -> Iterator[Problem]:
+    """Yield the members that are far behind this leader, unless a fault or their joining explains that."""
+    explained = {*status.member_faults, *(learner.name for learner in status.learning)}
+    for peer in status.peers:
+        # A new leader has 0 for a member that it has not heard from.
+        if peer.connected and peer.match_index and peer.name not in explained:
+            yield from problems.member_lags(peer.name, status.node, status.last_index - peer.match_index)
 
 
 def lagging_members(status: ReplicaStatus) -> Iterator[tuple[str, str]]:

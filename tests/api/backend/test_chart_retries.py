@@ -32,7 +32,7 @@ async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, mon
         return mock.Mock(gaps=gaps())
 
     monkeypatch.setattr(history, "run_series", run_series)
-    context = mock.Mock(history_gaps=gaps, history_fetching=lambda: is_fetching)
+    context = mock.Mock(history_gaps=gaps, health=mock.Mock(is_fetching_history=lambda: is_fetching))
     answer = await history.rows(context, "", "ada", series={})
     assert (not answer.gaps) == is_whole
     assert trio.current_time() >= history.TIMEOUT_S
@@ -40,7 +40,7 @@ async def test_a_chart_waits_for_rows_that_are_being_fetched(autojump_clock, mon
 
 async def test_a_chart_does_not_wait_for_lost_rows_of_other_tables(autojump_clock, monkeypatch):
     monkeypatch.setattr(history, "run_series", mock.AsyncMock(return_value=mock.Mock(gaps=[])))
-    context = mock.Mock(history_gaps=lambda: [(1, 2)], history_fetching=lambda: False)
+    context = mock.Mock(history_gaps=lambda: [(1, 2)], health=mock.Mock(is_fetching_history=lambda: False))
     await history.rows(context, "", "ada", series={})
     assert trio.current_time() == 0
 

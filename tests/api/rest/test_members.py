@@ -159,8 +159,8 @@ async def test_a_change_with_an_unknown_outcome_says_how_to_check(
 def lacks_history(node: Node, *sources: str) -> None:
     """Make a node report missing history rows that the members `sources` may have."""
     object.__setattr__(node.context, "history_gaps", lambda: [(1, 2)])
-    object.__setattr__(node.context, "history_sources", lambda: sources)
-    object.__setattr__(node.context, "history_fetching", lambda: bool(sources))
+    node.context.health.history_sources = lambda: sources
+    node.context.health.is_fetching_history = lambda: bool(sources)
 
 
 async def test_a_node_is_not_caught_up_while_it_fetches_history(cluster: Exchange) -> None:

@@ -100,7 +100,7 @@ class RunningExchange:
         await self.cluster.settled()
         await until(lambda: all(node.replica.status().is_current for node in self.members.values()))
         running = [*self.members.values(), *self.removed.values()]
-        tasks = [task for node in running for task in (node._backup_scheduler, node._log_shipper)]
+        tasks = [task for node in running for task in (node.parts.backups.scheduler, node.parts.backups.shipper)]
         self.rng.shuffle(tasks)
         for task in tasks:
             await task.look()

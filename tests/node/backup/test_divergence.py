@@ -57,7 +57,7 @@ async def test_the_drill_fails_from_a_rollback_until_the_next_backup(start, caps
         await abandon_trades(exchange, exchange.poll)
         await exchange.trade(1)
         assert "n1 has another state hash" in await drill(exchange, capsys)
-        await exchange.members["n1"]._log_shipper.look()
+        await exchange.members["n1"].parts.backups.shipper.look()
         assert "has no backup yet" in exchange.problems()["n1"]
         assert "has no backup here" in await drill(exchange, capsys)
         await exchange.poll_until(lambda: not exchange.problems())
@@ -113,7 +113,7 @@ async def test_a_node_with_a_wrong_state_does_not_renew_the_identity(start):
 async def test_retention_spares_an_exchange_that_was_abandoned_during_the_backup(start, monkeypatch):
     async with start(size=1, keep_last=1) as exchange:
         first = await exchange.back_up()
-        scheduler = exchange.members["n1"]._backup_scheduler
+        scheduler = exchange.members["n1"].parts.backups.scheduler
         verify = scheduler._verify
 
         async def renew_and_verify(*arguments):
@@ -168,7 +168,7 @@ async def test_the_leader_acts_on_a_store_that_only_a_follower_can_see(start, mo
         name, follower = next((name, node) for name, node in exchange.members.items() if node is not leader)
         before = exchange_of(leader.machine)
         await until(lambda: follower.replica.status().is_current)
-        await follower._log_shipper.look()
+        await follower.parts.backups.shipper.look()
         assert exchange.problems() == {}, "for all it knows, it lags"
         monkeypatch.setattr(divergence, "AHEAD_S", 0.0)
         assert "another history" in exchange.problems()[name]
@@ -176,7 +176,7 @@ async def test_the_leader_acts_on_a_store_that_only_a_follower_can_see(start, mo
         own_store = replace(exchange.config, backup=structs.replace(exchange.config.backup, to="empty"))
         with trio.fail_after(60):
             while exchange_of(follower.machine) == before:
-                await (await exchange.cluster.settled())._divergence.look(own_store)
+                await (await exchange.cluster.settled()).parts.backups.divergence.look(own_store)
 
 
 async def test_a_node_that_missed_the_new_identity_does_not_decide_what_is_restored(start):
@@ -231,7 +231,7 @@ async def test_backups_come_from_a_caught_up_member_without_gaps(start, monkeypa
     async with start() as exchange:
         first = (await exchange.back_up()).node
         node = exchange.members[first]
-        node._backup_scheduler._has_gaps = lambda: True
+        node.parts.backups.scheduler._has_gaps = lambda: True
         object.__setattr__(node.context, "history_gaps", lambda: [(1, 2)])
         assert (await exchange.back_up()).node != first
 
@@ -244,8 +244,8 @@ async def test_backups_come_from_a_caught_up_member_without_gaps(start, monkeypa
         before = exchange.backups()
         await exchange.pass_time(2 * INTERVAL_S)
         for _ in range(2):
-            await alone._log_shipper.look()
-            await alone._backup_scheduler.look()
+            await alone.parts.backups.shipper.look()
+            await alone.parts.backups.scheduler.look()
         assert (exchange.problems(), exchange.backups()) == ({first: INELIGIBLE}, before)
 
         for name in others:
@@ -263,7 +263,7 @@ async def test_the_log_is_shipped_without_a_majority(start, tmp_path):
         alone = exchange.members["n1"]
         await until(lambda: not alone.replica.status().is_current)
         for _ in range(2):
-            await alone._log_shipper.look()
+            await alone.parts.backups.shipper.look()
         assert list((tmp_path / "backups/log").glob(f"*-{alone.replica.status().applied_index}.*.log"))
 
 

@@ -57,7 +57,7 @@ async def lose_archive(exchange):
         await settle(exchange)
     name, peer = exchange.rng.sample(sorted(exchange.members), 2)
     for one in (name, peer):
-        await exchange.members[one]._archiver.once()
+        await exchange.members[one].parts.history.archiver.once()
     await exchange.trade()
     await take_snapshots(exchange)
     archive = exchange.config.node_dir(name) / "archive"
@@ -69,7 +69,7 @@ async def lose_archive(exchange):
         await exchange.cluster.start(name)
     else:
         shutil.rmtree(lost)
-        await exchange.members[name]._archiver.once()
+        await exchange.members[name].parts.history.archiver.once()
     await until(lambda: not exchange.members[name].history.missing())
     assert set(archive.rglob("*.parquet")) == files, "the lost days were neither fetched nor reported"
 

@@ -44,7 +44,7 @@ def refuse(*_):
 async def test_a_new_store_gets_a_backup_and_the_log_although_a_peer_keeps_the_old_one(start, peer_says_its_store):
     async with start(size=1) as exchange:
         await exchange.back_up()
-        scheduler = exchange.members["n1"]._backup_scheduler
+        scheduler = exchange.members["n1"].parts.backups.scheduler
         status = scheduler.status()
         if not peer_says_its_store:
             status = structs.replace(status, store="")
@@ -71,7 +71,7 @@ async def test_a_backup_in_another_store_counts_only_while_a_node_has_it(start, 
         async def ask():
             return [MemberRules("n2", backups=peer)]
 
-        node._backup_scheduler._ask_others = ask
+        node.parts.backups.scheduler._ask_others = ask
         await poll_often(exchange)
         assert exchange.backups() == []
         peer = structs.replace(peer, second_hand=True)
@@ -143,7 +143,7 @@ async def test_a_gap_gets_one_backup_as_soon_as_the_store_takes_the_log(start, m
         first = await exchange.back_up()
         await exchange.pass_time(5)
         await exchange.trade(2)
-        shipper = exchange.members["n1"]._log_shipper
+        shipper = exchange.members["n1"].parts.backups.shipper
         extent = shipper._extent
         trimmed = extent()[1] - 1
         monkeypatch.setattr(shipper, "_extent", lambda: (trimmed, extent()[1]))
@@ -182,5 +182,5 @@ async def test_a_node_gives_way_if_it_has_lost_its_archive_or_fails_while_all_re
         empty(exchange.store)
         await exchange.poll()
         assert len(exchange.problems()) == 3
-        exchange.members[second]._backup_scheduler._write = refuse
+        exchange.members[second].parts.backups.scheduler._write = refuse
         assert (await exchange.back_up()).node != second

@@ -216,7 +216,7 @@ async def test_no_list_is_silently_short(node: Node, evicted: tuple[str, str], m
     (alice, hers), fetching = evicted, mock.Mock(return_value=True)
     monkeypatch.setattr(evicted_orders, "BUSY_WAIT_S", 0.0)
     object.__setattr__(node.context, "history_gaps", lambda: [(3, 4)])
-    object.__setattr__(node.context, "history_fetching", fetching)
+    node.context.health.is_fetching_history = fetching
     async with client(node, alice) as http, Trader.connect(node, alice) as socket:
         failed = [await socket.ask(type="query_orders"), (await http.get(f"/api/account/{hers}/qifi")).json()]
         assert [(one["success"], (one.get("error") or {}).get("retry")) for one in failed] == [(False, "after_ms")] * 2

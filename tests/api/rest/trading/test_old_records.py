@@ -83,7 +83,7 @@ async def test_missing_statements_are_never_left_out_silently(node: Node, monkey
     async with client(node, alice) as http:
         assert (await http.get(curve)).headers["X-Gaps"] == "[[1,9]]"
         assert "lacks a part of its history" in (await http.get(statement)).text
-        object.__setattr__(node.context, "history_fetching", lambda: True)
+        node.context.health.is_fetching_history = lambda: True
         assert (await http.get(curve)).status_code == 503
         assert (await http.get(statement)).status_code == 503
 

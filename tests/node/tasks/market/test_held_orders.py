@@ -46,7 +46,7 @@ class Leader:
 
     async def stall_a_settlement(self, monkeypatch):
         monkeypatch.setattr("node.exchange.trading_day.settlement.STEPS_PER_COMMAND", 0)
-        monkeypatch.setattr(self.node._clock_advancer, "_wait_s", lambda: 0.01)
+        monkeypatch.setattr(self.node.parts.market.clock_advancer, "_wait_s", lambda: 0.01)
         self.settle()
         await self.results(1)
 
@@ -91,7 +91,7 @@ async def test_an_order_behind_the_opening_waits_for_the_generated_quotes(tmp_pa
         reach(leader.cluster, FIRST, "10:20")
         await until(lambda: machine.instruments[CU].phase == Phase.BREAK)
         await leader.cluster.apply(commands.PlaySnapshot(CU, machine.instruments[CU].played.number + 1, [], [], []))
-        monkeypatch.setattr(leader.node._clock_advancer, "_wait_s", lambda: 0.01)
+        monkeypatch.setattr(leader.node.parts.market.clock_advancer, "_wait_s", lambda: 0.01)
         reach(leader.cluster, FIRST, "10:30")
         await until(lambda: leader.node.replica.log_time_ns() >= machine.calendars["SHFE.01"].next_ns)
         leader.propose(commands.AdvanceClock())

@@ -1,0 +1,80 @@
+"""A node's manual and scheduled backups, and the shipping of its log."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+
+from api.monitoring.problems import report
+from api.supervisor import Supervisor
+from consensus.ports import ReplicaStatus
+from node.backup import log_shipping, stream, tables
+from node.backup.divergence import DivergenceCheck
+from node.backup.identity import exchange_of
+from node.backup.scheduler import BackupScheduler
+from node.config.loader import ClusterConfig
+from node.parts import Tasks
+from node.parts.cluster import ClusterPart
+from node.parts.raft import RaftPart
+from node.parts.state import StatePart
+from qaexchange.bodies.admin.cluster import Problem
+from storage.release import RELEASE
+
+
+class BackupPart:
+    def __init__(
+        self,
+        config: ClusterConfig,
+        name: str,
+        supervisor: Supervisor,
+        state: StatePart,
+        raft: RaftPart,
+        cluster: ClusterPart,
+    ) -> None:
+        self._replica = replica = raft.replica
+        history = state.history
+        directory = config.node_dir(name)
+        count_failure = partial(supervisor.count, log_shipping.TASK)
+        exchange_id = partial(exchange_of, state.machine)
+        self.divergence = DivergenceCheck(replica, state.machine, state.hub, cluster.members.ask, count_failure)
+        contents: list[stream.Part] = [
+            tables.HistoryPart(lambda: history.lsm, directory / "history.backup"),
+            tables.ArchivePart(directory / tables.ARCHIVE, directory / "archive.backup", history.check_archive),
+        ]
+        identity = stream.Identity(config.id, name, RELEASE)
+        self.streams = stream.Backups(replica, identity, directory, replica.time_ns, contents, self.divergence.publish)
+        self.scheduler = BackupScheduler(
+            name,
+            config,
+            self.streams,
+            replica,
+            cluster.members.ask,
+            replica.time_ns,
+            exchange_id,
+            self.divergence,
+            has_gaps=lambda: bool(history.missing()),
+            check_archive=history.check_archive,
+        )
+        self.shipper = log_shipping.LogShipper(
+            name,
+            replica,
+            lambda: self.scheduler.config,
+            lambda: self.streams.busy,
+            count_failure,
+            exchange_id,
+            self.divergence,
+            is_current=lambda: replica.status().is_current,
+            watch=self.scheduler.watch,
+        )
+
+    def tasks(self) -> Tasks:
+        return {"backups": self.scheduler.run, log_shipping.TASK: self._ship_log}
+
+    def problems(self, status: ReplicaStatus) -> Iterator[Problem]:
+        backups = self.scheduler.status()
+        if backups is not None and backups.problem:
+            yield from report("backup_failed", f"backup failed: {backups.problem}", status.node)
+
+    async def _ship_log(self) -> None:
+        await self._replica.wait_ready()
+        await self.shipper.run()
