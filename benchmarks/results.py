@@ -301,7 +301,7 @@ _LONGEST_BLOCK: Final = (
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
 _DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."
 _WORKERS: Final = "CPU time of the matching thread, as a ratio to that without a worker. Less is better."
-_WORKER_KINDS: Final = ("with an API worker", "with a history worker")
+_WORKER_KINDS: Final = ("with an API worker",)
 _BESIDE_A_PEER: Final = re.compile(r"(beside|as a ratio to) (vn\.py|NautilusTrader)")
 _BARS: Final = (
     "Ratios of CPU time without a compiled build, so less is better. vn.py's templates take longer here, because we "

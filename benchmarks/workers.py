@@ -2,9 +2,9 @@
 
     python -m benchmarks.workers [--rounds N] [--seconds S] [--json]
 
-One compiled node runs without workers, with an API worker, and with a history worker, in turn. Each figure is the CPU
-time of its matching thread, beside that of the node without workers. The loads are those of `benchmarks.headline`, and
-the 1,000 subscribers of `benchmarks.api_server`.
+One compiled node runs without workers and with an API worker, in turn. Each figure is the CPU time of its matching
+thread, beside that of the node without workers. The loads are those of `benchmarks.headline`, and the
+1,000 subscribers of `benchmarks.api_server`.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from benchmarks.report import Figure, show
 from benchmarks.wire_load import apart
 
 NONE: Final = "no worker"
-WORKERS: Final = {NONE: (0, 0), "an API worker": (1, 0), "a history worker": (0, 1)}
+WORKERS: Final = {NONE: 0, "an API worker": 1}
 
 
-async def costs(build: builds.Build, api: int, history: int, seconds: float) -> list[tuple[str, float]]:
+async def costs(build: builds.Build, api: int, seconds: float) -> list[tuple[str, float]]:
     """Return each load's name, and the matching thread's microseconds for one request or book change."""
-    tables = {"api": {"workers": api, "user_sockets_max": 2 * api_server.SUBSCRIBERS}, "history": {"workers": history}}
+    tables = {"api": {"workers": api, "user_sockets_max": 2 * api_server.SUBSCRIBERS}}
     found = []
     async with running(build, 1, **tables) as cluster:
         server = await api_server.with_trader(cluster)
@@ -56,8 +56,8 @@ async def costs(build: builds.Build, api: int, history: int, seconds: float) -> 
 async def measure(build: builds.Build, rounds: int, seconds: float) -> list[Figure]:
     used: defaultdict[str, defaultdict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for _ in range(rounds):
-        for setup, (api, history) in WORKERS.items():
-            for name, microseconds in await costs(build, api, history, seconds):
+        for setup, api in WORKERS.items():
+            for name, microseconds in await costs(build, api, seconds):
                 used[name][setup].append(microseconds)
     return [
         Figure(f"{name}, with {setup}", median(values), "µs", peer=NONE, peer_value=median(setups[NONE]))

@@ -17,7 +17,6 @@ def warnings(config: ClusterConfig) -> list[str]:
     is_set = {
         "api.workers": config.api.workers not in ("auto", 0),
         "api.shared_memory": bool(config.api.shared_memory),
-        "history.workers": config.history.workers == 1,
     }
     return [f"{key} needs Linux, so the nodes run without it" for key in is_set if is_set[key]]
 
@@ -27,5 +26,4 @@ def without(config: ClusterConfig) -> ClusterConfig:
     if not warnings(config):
         return config
     api = msgspec.structs.replace(config.api, workers=0, shared_memory="")
-    history = msgspec.structs.replace(config.history, workers=0)
-    return replace(config, api=api, history=history)
+    return replace(config, api=api)

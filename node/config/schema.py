@@ -155,7 +155,7 @@ class HistoryConfig(Section, frozen=True, metaclass=Wrappable):
     query_threads: Annotated[int, msgspec.Meta(ge=1, le=64)] = 1  # per query process
     export_rows_max: Annotated[int, msgspec.Meta(ge=1, le=10_000_000)] = 1_000_000
     export_megabytes: Annotated[int, msgspec.Meta(ge=1, le=1_024)] = 64
-    # Processes that build history rows outside the main process; "auto": none.
+    # Has no effect, but files of earlier releases set it.
     workers: Annotated[int, msgspec.Meta(ge=0, le=1)] | Annotated[str, msgspec.Meta(pattern=AUTO_OR_ONE)] = "auto"
     archive_days_by_table: dict[str, int] = {}  # overrides `archive_days`
     new_exchange_tick_days: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 0  # 0: like the other tables

@@ -15,7 +15,7 @@ Neither stops the node: the engine records the missing ranges, affected query re
 
 **Backpressure.** If more than `backlog_commands` commands are queued, or the disk falls behind, the node rejects new
 commands with Overloaded (`overload`). A follower cannot reject committed entries, so above twice that limit `observe`
-builds the rows itself or waits for the worker.
+builds the rows itself.
 """
 
 from __future__ import annotations
@@ -33,8 +33,7 @@ import trio
 from consensus.errors import Overloaded
 from node.exchange.events import Event
 from node.exchange.machine import Machine
-from node.history.pipeline import InlineRowBuilder, RowBuilder
-from node.history.worker import RowBatch
+from node.history.pipeline import InlineRowBuilder, RowBatch, RowBuilder
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from storage import system
@@ -301,8 +300,7 @@ class History:
     async def run(self) -> None:
         """Write applied log entries to the history until cancelled.
 
-        Raises, in an exception group, StorageError if the history can no longer be written, or HistoryWorkerKilled if
-        it must be rebuilt from the log.
+        Raises, in an exception group, StorageError if the history can no longer be written.
         """
         token = trio.lowlevel.current_trio_token()
         self._maintenance = Maintenance(

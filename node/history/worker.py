@@ -1,5 +1,4 @@
-"""The history worker: a process that converts applied log entries to history rows, with `[history] workers = 1`
-(`node.history.pipeline`).
+"""Unused. Kept because 0.9.0 and 0.10.0 released these names. It converts applied log entries to history rows.
 
     python -m node.history.worker NODE LEVEL FORMAT SOCKET
 
@@ -29,6 +28,7 @@ if __name__ == "__main__":
     native_loader.use()  # before the first import of a compiled module
 
 from node.exchange.codec import decode_applied
+from node.history.pipeline import RowBatch
 from node.history.rows import Recorder, RecorderState, Stored
 from node.market.candles import Bar, Candles
 from node.market.quotes import Quote
@@ -48,14 +48,6 @@ class Begin(msgspec.Struct, array_like=True, frozen=True):
     memory: RecorderState = RecorderState()
     bars: list[Bar] = []
     opened_ns: int = 0
-
-
-class RowBatch(msgspec.Struct, array_like=True, frozen=True):
-    """The history rows that the worker built for all log entries since its previous batch, up to `index`."""
-
-    index: int
-    commands: int
-    rows: list[Stored]
 
 
 encode: Final = msgspec.msgpack.Encoder().encode

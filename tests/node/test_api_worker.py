@@ -1,4 +1,4 @@
-"""When a node starts API workers and a history worker, and how cores are counted."""
+"""When a node starts API workers, and how cores are counted."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import pytest
 
 from node import api_worker, cores
 from node.config.loader import ClusterConfig, config_of
-from node.history import pipeline as history_pipeline
 
 ONE_MACHINE = "127.0.0.1", "127.0.0.1", "127.0.0.1"
 THREE_MACHINES = "10.0.0.1", "10.0.0.2", "10.0.0.3"
@@ -36,24 +35,6 @@ def test_api_workers_start_only_when_asked_for(
 ) -> None:
     config = configured(hosts, f"[api]\nworkers = {workers}\n")
     assert api_worker.count(config, "n0", available) == count
-
-
-@pytest.mark.parametrize(
-    ("workers", "hosts", "available", "apart"),
-    [
-        ('"auto"', THREE_MACHINES, 2, False),
-        ('"auto"', THREE_MACHINES, 3, False),
-        ('"auto"', ONE_MACHINE, 8, False),
-        ('"auto"', ONE_MACHINE, 9, False),
-        ("0", THREE_MACHINES, 16, False),
-        ("1", ONE_MACHINE, 2, True),
-    ],
-)
-def test_history_worker_starts_only_when_asked_for(
-    workers: str, hosts: tuple[str, ...], available: int, apart: bool
-) -> None:
-    config = configured(hosts, f"[history]\nworkers = {workers}\n")
-    assert history_pipeline.uses_worker(config, "n0", available) is apart
 
 
 def test_container_cpu_quota_limits_the_cores(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,10 +1,7 @@
-"""The history store under crashes, snapshots and backpressure, with both row builders."""
+"""The history store under crashes, snapshots and backpressure."""
 
 from __future__ import annotations
 
-import os
-import signal
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,7 +10,6 @@ import trio
 
 from consensus.errors import Overloaded
 from node.exchange.machine import Machine
-from node.history.pipeline import HistoryWorkerKilled, WorkerRowBuilder
 from node.history.store import History, staggered_options
 from node.market.candles import Candles
 from node.market.quotes import Quotes
@@ -22,7 +18,6 @@ from storage.engine.options import Options
 from tests.node.exchange.stream import Entries, run
 
 Rows = list[tuple[bytes, bytes]]
-WORKER_COMMAND = [sys.executable, "-m", "node.history.worker", "n1", "INFO", "text"]
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +28,6 @@ def log() -> Entries:
 class Site:
     """A machine with its on-disk history. `crash` discards what is in memory."""
 
-    beside = False  # use a worker process
-
     def __init__(self, directory: Path, machine: Machine | None = None, *, backlog: int = 20_000) -> None:
         self.machine = machine or Machine()
         self.candles, self.quotes = Candles(), Quotes()
@@ -44,7 +37,6 @@ class Site:
             self.machine,
             self.candles,
             self.quotes,
-            rows=WorkerRowBuilder(self.candles, WORKER_COMMAND) if self.beside else None,
             options=options,
             backlog_commands=backlog,
         )
@@ -74,33 +66,7 @@ def sites() -> Iterator[list[Site]]:
         site.history.close()
 
 
-@pytest.fixture(params=["here", "beside"])
-def anybody(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run the test with each row builder."""
-    monkeypatch.setattr(Site, "beside", request.param == "beside")
-
-
 @pytest.mark.integration
-def test_the_worker_builds_the_same_rows_and_bars(
-    tmp_path: Path, log: Entries, sites: list[Site], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    here = Site(tmp_path / "here")
-    monkeypatch.setattr(Site, "beside", True)
-    beside = Site(tmp_path / "beside")
-    sites += here, beside
-    for part in (log[:700], log[700:]):
-        for site in (here, beside):
-            site.apply(part)
-            site.history.drain()
-        assert beside.candles.held() == here.candles.held()  # immediately, because a snapshot needs them
-        assert beside.candles.opened_ns == here.candles.opened_ns
-        assert beside.history.trading_day == here.history.trading_day
-    assert beside.rows() == here.rows()
-    assert beside.history.waiting == here.history.waiting == 0
-
-
-@pytest.mark.integration
-@pytest.mark.usefixtures("anybody")
 def test_replay_after_a_crash_rebuilds_unflushed_rows_without_duplicates(
     tmp_path: Path, log: Entries, sites: list[Site]
 ) -> None:
@@ -128,7 +94,6 @@ def test_replay_after_a_crash_rebuilds_unflushed_rows_without_duplicates(
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("anybody")
 def test_installing_a_snapshot_records_the_gap(tmp_path: Path, log: Entries, sites: list[Site]) -> None:
     whole = Site(tmp_path / "whole")
     sites.append(whole)
@@ -162,7 +127,6 @@ def gaps_of(directory: Path, sites: list[Site]) -> list[tuple[int, int]]:
     return again.gaps()
 
 
-@pytest.mark.usefixtures("anybody")
 async def test_a_snapshot_is_complete_only_when_the_history_is_durable(
     tmp_path: Path, log: Entries, sites: list[Site]
 ) -> None:
@@ -181,7 +145,6 @@ async def test_a_snapshot_is_complete_only_when_the_history_is_durable(
 
 
 @pytest.mark.integration
-@pytest.mark.usefixtures("anybody")
 async def test_the_task_writes_in_slices_and_a_reader_waits_for_its_entry(
     tmp_path: Path, log: Entries, sites: list[Site]
 ) -> None:
@@ -197,66 +160,6 @@ async def test_the_task_writes_in_slices_and_a_reader_waits_for_its_entry(
 
 
 @pytest.mark.integration
-async def test_rows_of_a_killed_worker_are_rebuilt_from_the_log(
-    tmp_path: Path, log: Entries, sites: list[Site], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    whole = Site(tmp_path / "whole")
-    sites.append(whole)
-    whole.apply(log)
-    monkeypatch.setattr(Site, "beside", True)
-    site = Site(tmp_path / "killed", backlog=300)
-    with pytest.raises(BaseExceptionGroup) as ended:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(site.history.run)
-            site.apply(log[:500])
-            await site.history.reached(log[499][0])
-            site.apply(log[500:600])
-            os.kill(site.history._rows.pid, signal.SIGKILL)
-            with trio.fail_after(100):
-                site.apply(log[600:])  # does not block, even above the backlog limit
-                await trio.sleep_forever()
-    assert ended.group_contains(HistoryWorkerKilled, match="was killed by SIGKILL")
-    site.crash()
-    again = Site(tmp_path / "killed")
-    sites.append(again)
-    again.apply(log)
-    assert again.rows() == whole.rows()
-    assert again.gaps() == []
-
-
-@pytest.mark.integration
-async def test_an_unresponsive_worker_is_killed(
-    tmp_path: Path, log: Entries, sites: list[Site], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("node.history.pipeline.RESPONSE_TIMEOUT_S", 0.2)
-    monkeypatch.setattr(Site, "beside", True)
-    site = Site(tmp_path)
-    sites.append(site)
-    site.apply(log[:10])
-    site.history.settle()
-    with pytest.raises(BaseExceptionGroup) as ended, trio.fail_after(100):
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(site.history.run)
-            await trio.sleep(1.0)  # no response is outstanding
-            assert site.history.index == log[9][0]
-            os.kill(site.history._rows.pid, signal.SIGSTOP)
-            site.apply(log[10:20])
-    assert ended.group_contains(HistoryWorkerKilled, match="was killed by SIGKILL")
-
-
-def test_the_worker_exits_with_its_node(tmp_path: Path, log: Entries, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Site, "beside", True)
-    site = Site(tmp_path)
-    site.apply(log[:100])
-    site.history.drain()
-    process = site.history._rows._process
-    site.history._rows._end.close()  # as the kernel does for a node that was killed
-    assert process.wait(100) == 0
-    site.crash()
-
-
-@pytest.mark.integration
-@pytest.mark.usefixtures("anybody")
 def test_backlog_rejects_commands_and_builds_rows_inline_at_twice_the_limit(
     tmp_path: Path, log: Entries, sites: list[Site]
 ) -> None:

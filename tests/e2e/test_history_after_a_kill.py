@@ -1,9 +1,7 @@
-"""History worker processes, and the history after a worker or its node is killed."""
+"""The history after a node is killed, with the `[history] workers = 1` of an earlier release's file."""
 
 from __future__ import annotations
 
-import os
-import signal
 from decimal import Decimal
 from pathlib import Path
 
@@ -20,19 +18,7 @@ pytestmark = pytest.mark.integration
 TABLES = "orders", "fills", "trades", "quotes", "funds"
 
 
-def history_worker_pid(pid: int) -> int:
-    """Return the pid of a node's history worker."""
-    for process in Path("/proc").glob("[0-9]*"):
-        try:
-            parent = int((process / "stat").read_text().rpartition(")")[2].split()[1])
-            if parent == pid and b"node.history.worker" in (process / "cmdline").read_bytes():
-                return int(process.name)
-        except OSError:  # the process has exited
-            continue
-    raise AssertionError(f"process {pid} has none")
-
-
-async def test_all_nodes_have_the_same_rows_after_workers_and_nodes_are_killed(tmp_path: Path) -> None:
+async def test_all_nodes_have_the_same_rows_after_one_is_killed(tmp_path: Path) -> None:
     async with LocalCluster.temporary(tmp_path, history={"workers": 1}) as cluster:
         overview = await cluster.wait_until_ready()
         assert overview.leader is not None
@@ -47,18 +33,8 @@ async def test_all_nodes_have_the_same_rows_after_workers_and_nodes_are_killed(t
                     await seller.submit(NewOrder(sells, "cu2701", "SELL", "OPEN", 1, Decimal(69_000)))
 
             await trade(5)
-            pid = cluster.pid(leader)
-            os.kill(history_worker_pid(pid), signal.SIGKILL)
-            await trade(5)
-            await agree(cluster)
-            assert cluster.pid(leader) == pid, "in the same process"
-            log = cluster.log_path(leader).read_text()
-            assert "was killed by SIGKILL" in log
-            assert "restarting from its log" in log
-
             cluster.kill(follower)
-            path = cluster.config.path
-            path.write_text(path.read_text().replace("\nworkers = 1\n", "\nworkers = 0\n"))
+            await trade(5)
             cluster.start(follower)
             await trade(5)
             await agree(cluster)
