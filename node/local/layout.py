@@ -10,7 +10,10 @@ import socket
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, cast
+
+import tomlkit
+from tomlkit.items import AoT, Comment, Table
 
 from consensus.network.system import reuse_address
 from node.config import default as config_default
@@ -21,12 +24,11 @@ from node.local.leader_proxy import LOOPBACK, port_of
 
 NODE_COUNTS: Final = {1: "one node", 3: "three nodes", 5: "five nodes", 7: "seven nodes"}
 SHIPPED_NODES: Final = 3
-SHIPPED_PORT: Final = 8100
 PORT_SPAN: Final = 1_000  # a node's Raft port is this far below its API port, and its FIX port as far above
 PORT_MIN: Final = 1_024 + PORT_SPAN
 PORT_MAX: Final = 65_535 - PORT_SPAN - NODES_MAX
-_LATER_NODES: Final = re.compile(r'(\[\[nodes\]\]\nname = "n[23]"\n.+\n.+\n\n)+')
-_SHIPPED_PORTS: Final = re.compile(r'(?<=:)[789]10\d(?=")')
+_ADDRESS_KEYS: Final = ("raft", "api", "fix", "raft_listen", "api_listen", "fix_listen")
+_QUOTED_ADDRESS: Final = re.compile(r'(?<=")[\d.]+:\d+(?=")')
 
 
 @dataclass(frozen=True)
@@ -54,14 +56,15 @@ class Layout:
         text = config_default.path().read_text("utf-8")
         if self == Layout():
             return text  # in a clone, its user may have edited the nodes
-        tables = [
-            f'[[nodes]]\nname = "n{number}"\nraft = "{LOOPBACK}:710{number}"\napi = "{LOOPBACK}:810{number}"\n\n'
-            for number in range(2, (self.nodes or SHIPPED_NODES) + 1)
-        ]
-        shift = (self.port or SHIPPED_PORT) - SHIPPED_PORT
-        text = text.replace(NODE_COUNTS[SHIPPED_NODES], self.size, 1)
-        text = _LATER_NODES.sub("".join(tables), text)
-        return _SHIPPED_PORTS.sub(lambda port: str(int(port[0]) + shift), text)
+        document = tomlkit.parse(text.replace(NODE_COUNTS[SHIPPED_NODES], self.size, 1))  # in the opening comment
+        nodes = cast(AoT, document["nodes"])
+        if self.nodes is not None:
+            _resize(nodes, self.nodes)
+        if self.port is not None:
+            shift = self.port + 1 - Address(nodes[0]["api"]).port
+            for node in nodes:
+                _shift_ports(node, shift)
+        return tomlkit.dumps(document)
 
     def write(self, target: Path) -> bool:
         """Write the file and return True, or return False if it exists.
@@ -73,10 +76,6 @@ class Layout:
             return False
         text = self.text()
         nodes = tomllib.loads(text)["nodes"]
-        if self.nodes not in (None, len(nodes)) or self.port not in (None, Address(nodes[0]["api"]).port - 1):
-            raise ConfigError(
-                f"--nodes and --port need the shipped [[nodes]] in {config_default.path()}; undo your edit"
-            )
         if self.port is not None:
             _require_free(self.port, "the exchange's address")
         for node in nodes:
@@ -95,6 +94,33 @@ class Layout:
                     f"{option} {wanted}: {config.path} has {actual}, and `up` never edits that file; run this command "
                     "in an empty directory to create another exchange"
                 )
+
+
+def _resize(nodes: AoT, count: int) -> None:
+    """Remove the last nodes, or add nodes on the ports after those of the last one."""
+    del nodes[count:]
+    while len(nodes) < count:
+        node = tomlkit.table()
+        node["name"] = f"n{len(nodes) + 1}"
+        node["raft"] = _shifted(nodes[-1]["raft"], 1)
+        node["api"] = _shifted(nodes[-1]["api"], 1)
+        node.add(tomlkit.nl())
+        nodes.append(node)
+
+
+def _shift_ports(node: Table, shift: int) -> None:
+    """Move a node's addresses, and those in the comments that a user may turn into settings."""
+    for key in _ADDRESS_KEYS:
+        if key in node:
+            node[key] = _shifted(node[key], shift)
+    for _, item in node.value.body:
+        if isinstance(item, Comment):
+            item.trivia.comment = _QUOTED_ADDRESS.sub(lambda found: _shifted(found[0], shift), item.trivia.comment)
+
+
+def _shifted(address: str, shift: int) -> str:
+    host, _, port = address.rpartition(":")
+    return f"{host}:{int(port) + shift}"
 
 
 def _require_free(port: int, purpose: str) -> None:

@@ -33,6 +33,14 @@ def test_only_the_nodes_change(count, tmp_path):
     layout.check(load_config(tmp_path / "cluster.toml", {}))
 
 
+def test_any_port_in_the_shipped_file_moves(tmp_path, monkeypatch):
+    edited = tmp_path / "cluster.toml"
+    edited.write_text(SHIPPED.replace(":710", ":660"), "utf-8")
+    monkeypatch.setattr(default, "path", lambda: edited)
+    nodes = tomllib.loads(Layout(5, 8200).text())["nodes"]
+    assert [node["raft"] for node in nodes] == [f"127.0.0.1:{port}" for port in range(6701, 6706)]
+
+
 @pytest.mark.parametrize(
     ("options", "words"),
     [
