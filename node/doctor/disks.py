@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import shlex
 import stat
 from collections.abc import Iterator
@@ -13,6 +12,7 @@ from typing import Final, NamedTuple
 
 from node.config.loader import ClusterConfig
 from node.doctor.findings import Finding
+from node.security.owners import user_name
 from storage.snapshot_store import SPARE_BYTES
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
@@ -95,7 +95,7 @@ def access_problem(config: ClusterConfig, name: str) -> str:
         except PermissionError:
             owner = _owner_above(path)
         if not os.access(path, wanted, effective_ids=True):
-            who, me = _name(owner), _name(os.geteuid())
+            who, me = user_name(owner), user_name(os.geteuid())
             return (
                 f"{path} belongs to {who} and is not accessible to {me}; run this command and the node as {who} "
                 f"(`sudo -u {who} …`)"
@@ -126,18 +126,12 @@ def ownership_problem(config: ClusterConfig, directory: Path, user: int) -> str:
             continue
         inside = path.is_relative_to(directory)
         if has.st_uid != user and (inside or not has.st_mode & stat.S_IROTH):
+            name = user_name(user)
             return (
-                f"{path} belongs to {_name(has.st_uid)}, and a node that runs as {_name(user)} cannot use it; run "
-                f"`chown -R {_name(user)} {shlex.quote(str(directory if inside else config.secrets_dir))}`"
+                f"{path} belongs to {user_name(has.st_uid)}, and a node that runs as {name} cannot use it; run "
+                f"`chown -R {name} {shlex.quote(str(directory if inside else config.secrets_dir))}`"
             )
     return ""
-
-
-def _name(user: int) -> str:
-    try:
-        return pwd.getpwuid(user).pw_name
-    except KeyError:
-        return str(user)
 
 
 def _backups(config: ClusterConfig, directory: Path) -> str:

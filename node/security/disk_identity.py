@@ -25,6 +25,7 @@ from consensus.ports import Member
 from node.config.loader import ClusterConfig
 from node.errors import ConfigError, IdentityError
 from node.runtime import entropy, json_files
+from node.security import owners
 from storage.errors import StorageError
 from storage.files import make_directory, replace
 
@@ -63,6 +64,15 @@ def create_founders(config: ClusterConfig, *, older: bool = False) -> None:
 def missing(config: ClusterConfig) -> bool:
     """Return True if no initial member has an identity file on this machine."""
     return not any(path_of(config, node.name).exists() for node in config.founders)
+
+
+def left_behind(config: ClusterConfig) -> list[Path]:
+    """Return the directories with a log that belong to no configured node, unless a configured node has run too."""
+    if any(has_started(config, node.name) for node in config.nodes):
+        return []
+    configured = {config.node_dir(node.name) for node in config.nodes}
+    found = (path.parent for path in config.data_dir.glob(f"*/{FILE}"))
+    return sorted(directory for directory in found if directory not in configured and (directory / LOG).exists())
 
 
 def awaited_members(config: ClusterConfig, own: DiskIdentity) -> tuple[str, ...] | None:
@@ -126,6 +136,8 @@ def load(config: ClusterConfig, name: str) -> DiskIdentity:
             f"recover {name}`; if it is new, `qaexchange init --node {name}` and `qaexchange node add {name}`; for a "
             "new cluster, run `qaexchange init`. If most nodes lost their disks, see chaos/runbooks/lost-quorum.md"
         ) from None
+    except PermissionError as error:
+        raise IdentityError(f"{path}: cannot be read: {error.strerror}; {owners.access_advice(path)}") from error
     except OSError as error:
         raise IdentityError(f"{path}: cannot be read: {error.strerror or error}") from error
     except json_files.LaterFile as error:
@@ -187,6 +199,8 @@ def _make(config: ClusterConfig, name: str, *, joining: bool, adopt: bool = Fals
     try:
         make_directory(path.parent)
         replace(path, _encode(identity))
+        owners.match_directory(path.parent)  # with any restored data
+        owners.match_directory(path)  # in a directory that existed
     except StorageError as error:
         raise IdentityError(str(error)) from error
     return identity

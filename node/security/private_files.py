@@ -1,4 +1,7 @@
-"""Owner-only files for secrets: written atomically, fsynced, and rejected if other users have access."""
+"""Owner-only files for secrets: written atomically, fsynced, and rejected if other users have access.
+
+A secret that root writes belongs to the owner of its directory, so that a service's user can still read it.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from typing import Final
 
 from node.errors import SecretsError
 from node.runtime import entropy
+from node.security import owners
 from storage import system
 
 FILE_BYTES_MAX: Final = 65_536
@@ -31,8 +35,7 @@ def read(path: Path, missing: str, *, private: bool = True) -> bytes:
     except FileNotFoundError:
         raise SecretsError(f"{path}: missing; {missing}") from None
     except PermissionError as error:
-        problem = f"cannot be read: {error.strerror}; run `chmod 600 {path}` as its owner"
-        raise SecretsError(f"{path}: {problem}") from error
+        raise SecretsError(f"{path}: cannot be read: {error.strerror}; {owners.access_advice(path)}") from error
     except OSError as error:
         raise SecretsError(f"{path}: cannot be read: {error.strerror or error}") from error
     if private and is_open_to_others(mode):
@@ -55,6 +58,7 @@ def make_directory(target: Path, files: Mapping[str, bytes]) -> None:
     try:
         for name, data in files.items():
             write_new(building / name, data)
+        owners.match_directory(building)
         _sync_directory(building)
         system.rename(building, target)
     except BaseException:
@@ -69,6 +73,7 @@ def replace(directory: Path, files: Mapping[str, bytes]) -> None:
     try:
         for name, data in files.items():
             write_new(directory / (name + mark), data)
+            owners.match_directory(directory / (name + mark))
         for name in files:
             system.rename(directory / (name + mark), directory / name)
     except BaseException:

@@ -19,7 +19,7 @@ from api.identity.seals import KEY_BYTES
 from node.config.loader import ClusterConfig
 from node.errors import SecretsError
 from node.runtime import entropy, json_files
-from node.security import private_files
+from node.security import owners, private_files
 
 NAME: Final = "sealing.json"
 KEYS_MAX: Final = 10
@@ -55,6 +55,7 @@ def make(config: ClusterConfig) -> None:
     path = path_of(config)
     try:
         private_files.write_new(path, new())
+        owners.match_directory(path)
     except OSError as error:
         raise SecretsError(f"{path}: cannot be created: {error.strerror or error}") from error
 

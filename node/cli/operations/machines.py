@@ -18,7 +18,7 @@ from node.install import hosts as machines
 from node.install import join as install_join
 from node.install import replaced_config
 from node.observability.cluster_status import Overview
-from node.security import certificates, secrets
+from node.security import certificates, disk_identity, secrets
 
 
 class CannotJoin(OperatorError):
@@ -149,8 +149,12 @@ def join(file: Path, directory: Path, *, replace: bool) -> None:
         why = f"a running node already knows {name} with another disk" if known else f"{name} already has its own"
         typer.echo(f"WARNING: the restored data in {file} was not installed, because {why}.")
     typer.echo(f"Installed {name} of cluster {config.id!r}: {config.path} and {config.data_dir}.")
-    typer.echo(f"Delete {file}, which contains private keys. Then, in {where}, start the node with `qaexchange serve`,")
-    typer.echo("or install it as a service with `qaexchange service install`.")
+    delete = f"Delete {file}, which contains private keys."
+    if new or not disk_identity.has_started(config, name):
+        typer.echo(f"{delete} Then, in {where}, start the node with `qaexchange serve`,")
+        typer.echo("or install it as a service with `qaexchange service install`.")
+    else:
+        typer.echo(delete)
     if not new:
         typer.echo(f"If {name} is running, restart it, so that it uses the new settings and certificate.")
     if known and not any(view.leader for view in overview.views):

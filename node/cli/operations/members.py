@@ -209,7 +209,7 @@ def _watch(config: ClusterConfig, name: str, wait_s: float) -> None:
 def _awaited(member: MemberView, history: MemberHistory | None, index: int, leader: NodeView) -> str:
     """Return what a new voter still has to do before it has the history up to `index`, or an empty string."""
     if history is None:
-        return f"votes, but does not respond at {member.api_url}"
+        return f"votes, but does not respond at {member.api_url} yet"
     if history.applied_index < index:
         return "votes, and is applying the log"
     fetching = history.fetching

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol, Self
 from urllib.parse import urlsplit
 
 import trio
+import typer
 from rich.console import Console
 from rich.live import Live
 
@@ -39,7 +40,7 @@ from node.observability.cluster_status import Overview, StatusPoller, compilatio
 from node.playback import opening
 from node.runtime import logs, processes
 from node.runtime.clock import SystemClock
-from node.security import api_tls, certificates, sealing, secrets
+from node.security import api_tls, certificates, disk_identity, sealing, secrets
 from qaexchange.output_queue import OUTPUT
 from storage import system
 
@@ -72,6 +73,7 @@ def run(
     if layout is not None:
         layout.check(config)
     logs.configure("up", "WARNING")
+    _warn_of_old_data(config)
     init.complete(config, brief=True)
     if play is not None:
         from node.cli.operations.up_play import prepare
@@ -93,6 +95,15 @@ def run(
             api_tls.load(config, node.name)
         with demo_lock.keep(config.data_dir) if _wants_demo(config, demo) and seconds != 0 else nullcontext():
             return _run_with_queued_output(config, console, screen, demo, seconds)
+
+
+def _warn_of_old_data(config: ClusterConfig) -> None:
+    if directories := disk_identity.left_behind(config):
+        names = ", ".join(directory.name for directory in directories)
+        typer.echo(
+            f"Warning: {config.data_dir} has the data of {names}, which {config.path.name} does not list, so the "
+            f"listed nodes start an empty exchange. To continue the old one, put its names back into [[nodes]]."
+        )
 
 
 def _run_with_queued_output(

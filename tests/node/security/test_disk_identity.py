@@ -147,3 +147,11 @@ def test_initial_member_cannot_be_configured_to_join(config: ClusterConfig) -> N
 def test_configuration_without_initial_members_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="every node has joins = true"):
         configure(tmp_path, '[cluster]\nid = "t"\n' + JOINS)
+
+
+def test_up_names_the_data_of_renamed_nodes(config: ClusterConfig, capsys: pytest.CaptureFixture[str]) -> None:
+    disk_identity.begin(config, "n1")
+    assert disk_identity.left_behind(configure(config.path.parent, TEXT.replace('"n2"', '"beta"'))) == []
+    renamed = configure(config.path.parent, TEXT.replace('name = "n', 'name = "alpha'))
+    assert main(["up", "--once", "--config", str(renamed.path)]) == 2  # the new names have no certificates yet
+    assert "has the data of n1, which cluster.toml does not list" in capsys.readouterr().out

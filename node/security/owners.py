@@ -1,0 +1,44 @@
+"""Keeps a node's files usable by the service's user when an operator runs a command as root."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+
+def match_directory(path: Path) -> None:
+    """If root has just created `path`, give it and its contents to the owner of the directory that holds it."""
+    give_to(path.parent.stat(), path)
+
+
+def give_to(owner: os.stat_result, path: Path) -> None:
+    """If this process and `path` belong to root, give `path` and its contents to the user and group in `owner`."""
+    if sys.platform == "win32" or os.geteuid() != 0 or path.lstat().st_uid != 0 or owner.st_uid == 0:
+        return
+    for created in (*path.rglob("*"), path):  # the directory last, so that its owner cannot change it meanwhile
+        with suppress(PermissionError):  # a file system without owners, or a container without that right
+            os.chown(created, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+
+def access_advice(path: Path) -> str:
+    """Say how this user gets access to a private file that it may not read."""
+    if sys.platform == "win32":
+        return "give your account access to it"
+    with suppress(OSError):
+        if path.stat().st_uid == os.geteuid():
+            return f"run `chmod 600 {shlex.quote(str(path))}`"
+    user = user_name(os.geteuid())
+    return f"if the node runs as {user}, run `chown -R {user} {shlex.quote(str(path.parent))}` as root"
+
+
+def user_name(user: int) -> str:
+    """Return the name of a user id, or else the number. Needs Unix."""
+    import pwd
+
+    try:
+        return pwd.getpwuid(user).pw_name
+    except KeyError:
+        return str(user)
