@@ -46,6 +46,10 @@ class NodeSample:
         backups = self.context.scheduled_backups()
         return None if backups is None else float(backups.problem is not None)
 
+    def unshipped_s(self) -> float | None:
+        backups = self.context.scheduled_backups()
+        return None if backups is None else backups.unshipped_s
+
     def backup_s(self) -> float | None:
         scheduled = self.context.scheduled_backups()
         times_ns = (self.context.backups.newest_ns, scheduled.newest_ns if scheduled else None)
@@ -153,6 +157,8 @@ METRICS: Final = (
     ),
     MetricSpec("start time of the newest verified scheduled backup or backup downloaded from this node; absent if none",
                NodeSample.backup_s, metric="backup_timestamp_seconds"),
+    MetricSpec("longest time that a log entry may have waited to be shipped; 0 if none waits, absent without shipping",
+               NodeSample.unshipped_s, metric="log_unshipped_seconds"),
     MetricSpec("last log index in the newest snapshot; 0 if there is none", lambda seen: seen.status.snapshot_index,
                metric="snapshot_index"),
     MetricSpec("number of new log entries that triggers a snapshot", lambda seen: seen.status.snapshot_entries,

@@ -41,6 +41,7 @@ KINDS: Final = {
     "fix_closed": WARNING,
     "forming": WARNING,
     "log_ahead": WARNING,
+    "log_unshipped": WARNING,
     "server_errors": WARNING,
     "settings_differ": WARNING,
     "stops_waiting": WARNING,

@@ -29,6 +29,7 @@ from node.backup.divergence import DivergenceCheck
 from node.backup.identity import UNIDENTIFIED, Exchange
 from node.backup.log_archive import Segment
 from node.backup.shipped_log import ShippedLog, open_shipped_log
+from node.backup.shipping_lag import ShippingLag
 from node.backup.store_watch import StoreWatch
 from node.config.loader import ClusterConfig
 from node.errors import SecretsError
@@ -69,6 +70,7 @@ class LogShipper:
         divergence: DivergenceCheck | None = None,
         is_current: Callable[[], bool] = lambda: True,
         watch: StoreWatch | None = None,
+        lag: ShippingLag | None = None,
     ) -> None:
         self._node = node
         self._replica = replica
@@ -79,6 +81,7 @@ class LogShipper:
         self._divergence = divergence
         self._is_current = is_current
         self._watch = watch or StoreWatch()
+        self.lag = lag or ShippingLag()
         self._shipped: ShippedLog | None = None
         self._seen = 0  # the last shipped entry at the previous poll
         self._gap = 0  # the first entry of the gap that was last reported
@@ -100,6 +103,7 @@ class LogShipper:
         config = self._config()
         if not _enabled(config):
             self._replica.keep_log_after(None)
+            self.lag.reset()
             return
         try:
             await self._look(config)
@@ -119,6 +123,7 @@ class LogShipper:
         self._watch.follow(config.backup, exchange.id)
         seen, gap = self._watch.seen, self._watch.gap  # of this store, even if the settings change during the poll
         seen_before = seen.names
+        self.lag.begin_poll()
         shipped = self._shipped = await open_shipped_log(config, exchange, self._shipped)
         was_running = self._backup_running()
         await _in_thread(shipped.poll, self._replica.time_ns() - config.backup.keep_log_days * DAY_NS)
@@ -130,11 +135,13 @@ class LogShipper:
             await self._divergence.look_for_copy(shipped)
         if not shipped.backups:  # the log is useless without a backup
             gap.first = 0
+            self.lag.reset()
             if seen.problem:
                 raise BackupError(seen.problem)
             if not was_running and not self._backup_running():
                 self._replica.keep_log_after(self._extent()[1])
             return
+        self.lag.observe(*shipped.end())
         if self._divergence is not None and not await self._divergence.continues(shipped):
             return
         base, applied = self._extent()
@@ -212,6 +219,7 @@ class LogShipper:
                     self._divergence.publish(end, state_hash)
                 await _in_thread(self._upload, shipped, name, data)
                 shipped.add(Segment(due, end, time_ns, self._node, name, exchange), checkpoint)
+                self.lag.observe(*shipped.end())
                 await self._write_head(shipped)
                 due = end + 1
 

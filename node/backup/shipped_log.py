@@ -70,6 +70,14 @@ class ShippedLog:
             return self._of_backups
         return [*self._of_backups, self._of_log]
 
+    def end(self) -> tuple[int, int]:
+        """Return the store's last entry, and the time of the last shipped one or 0. The store must have a backup."""
+        index = max(one.entry for one in self.backups)
+        if not self.ranges:
+            return index, 0
+        newest = self.ranges[-1]
+        return max(index, newest.last), max(newest.time_ns, self._of_log.time_ns if self._of_log else 0)
+
     def poll(self, since_ns: int) -> None:
         """Catch up with the store. The log is kept for the backups made since `since_ns`. Raises BackupError."""
         self.device = device_of(self.config)

@@ -58,7 +58,7 @@ def build_context(config: ClusterConfig, name: str, clock: Clock, parts: Parts) 
         sharing=RepairSource(state.history, state.queries),
         history_gaps=parts.history.gaps,
         backups=parts.backups.streams,
-        scheduled_backups=parts.backups.scheduler.status,
+        scheduled_backups=parts.backups.status,
         # The market
         begun=market.is_bootstrapped,
         player=market.player,

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from typing import Final
+
+from msgspec import structs
 
 from api.monitoring.problems import report
 from api.supervisor import Supervisor
@@ -12,13 +15,18 @@ from node.backup import log_shipping, stream, tables
 from node.backup.divergence import DivergenceCheck
 from node.backup.identity import exchange_of
 from node.backup.scheduler import BackupScheduler
+from node.backup.shipping_lag import ShippingLag
 from node.config.loader import ClusterConfig
 from node.parts import Tasks
 from node.parts.cluster import ClusterPart
 from node.parts.raft import RaftPart
 from node.parts.state import StatePart
-from qaexchange.bodies.admin.cluster import Problem
+from qaexchange.bodies.admin.cluster import Problem, ScheduledBackups
 from storage.release import RELEASE
+
+# If the node that ships stops, another takes over within two intervals, and the rest see that within one more.
+LATE_INTERVALS: Final = 3
+UPLOAD_S: Final = 30.0
 
 
 class BackupPart:
@@ -65,15 +73,30 @@ class BackupPart:
             self.divergence,
             is_current=lambda: replica.status().is_current,
             watch=self.scheduler.watch,
+            lag=ShippingLag(lambda: state.machine.index),
         )
 
     def tasks(self) -> Tasks:
         return {"backups": self.scheduler.run, log_shipping.TASK: self._ship_log}
 
     def problems(self, status: ReplicaStatus) -> Iterator[Problem]:
-        backups = self.scheduler.status()
-        if backups is not None and backups.problem:
+        backups = self.status()
+        if backups is None:
+            return
+        if backups.problem:
             yield from report("backup_failed", f"backup failed: {backups.problem}", status.node)
+        waited_s = backups.unshipped_s or 0
+        if waited_s > LATE_INTERVALS * self.scheduler.config.backup.log_every_seconds + UPLOAD_S:
+            text = f"its log has waited up to {waited_s:,.0f} s to be shipped; check that the backup store responds"
+            yield from report("log_unshipped", text, status.node)
+
+    def status(self) -> ScheduledBackups | None:
+        """Return the state of the scheduled backups and of the shipped log, or None if no backups are scheduled."""
+        backups = self.scheduler.status()
+        if backups is None or not self.scheduler.config.backup.log_every_seconds:
+            return backups
+        lag = self.shipper.lag
+        return structs.replace(backups, shipped_ns=lag.shipped_ns, unshipped_s=lag.seconds())
 
     async def _ship_log(self) -> None:
         await self._replica.wait_ready()

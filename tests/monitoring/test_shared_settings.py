@@ -2,7 +2,11 @@
 
 import random
 import re
+from functools import partial
 from pathlib import Path
+
+import pytest
+import trio
 
 from api.ports import MemberRules
 from node.cli.storage.backup_schedule import schedule
@@ -12,6 +16,7 @@ from node.tasks.health.shared_settings import SettingsCheck, checksums
 from tests.node.backup.running import running_exchange
 
 BASE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'
+ENDPOINT = "https://storage.example.com"
 # For each key, its meanings, and the ways to write each. An empty text leaves the key out.
 MEANINGS = {
     "api.open_registration": [["", "true"], ["false"]],
@@ -79,6 +84,40 @@ async def test_an_edit_that_needs_a_restart_is_named_until_it_is_undone(tmp_path
         path.write_text(text, "utf-8")
         await exchange.poll()
         assert exchange.members["n1"].parts.settings.warnings() == []
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_reported"),
+    [
+        (("s3://old/x", ENDPOINT), ("s3://old/x/", ENDPOINT), False),
+        (("s3://old/x", ENDPOINT), ("s3://new/x", ENDPOINT), True),
+        (("s3://old/x", ENDPOINT), ("s3://old/x", "https://other.example.com"), True),
+        (("s3://old/x", ENDPOINT), ("/here", ""), True),
+        (("/here", ""), ("/there", ""), False),
+    ],
+)
+async def test_a_different_bucket_is_reported(first, second, is_reported):
+    def with_store(to, endpoint):
+        return settings({"backup.to": f'"{to}"', "backup.endpoint": endpoint and f'"{endpoint}"'})
+
+    nodes = {"n1": with_store(*first), "n2": with_store(*second)}
+    nodes["older"] = {key: checksum for key, checksum in nodes["n1"].items() if "bucket" not in key}
+    check = check_of(nodes)
+    await check.check()
+    words = "the bucket in `[backup] to` and `endpoint` has one value on n1, another on n2;"
+    assert [words in problem.text for problem in check.problems()] == [True] * is_reported
+
+
+@pytest.mark.integration
+async def test_backup_schedule_names_the_nodes_with_another_directory(tmp_path, monkeypatch, capsys):
+    async with running_exchange(tmp_path, monkeypatch, random.Random(1)) as exchange:
+        exchange.change_store()
+        for stale in ("n1, n2, n3", "n1, n2", "n1"):
+            await trio.to_thread.run_sync(partial(schedule, exchange.config.path, {}, as_json=False))
+            assert f"another store is configured on {stale}. " in capsys.readouterr().out
+            await exchange.members[stale[-2:]].parts.backups.scheduler.look()
+        await trio.to_thread.run_sync(partial(schedule, exchange.config.path, {}, as_json=False))
+        assert "WARNING" not in capsys.readouterr().out
 
 
 def test_backup_schedule_says_that_nodes_from_bundles_need_the_change(tmp_path, capsys):

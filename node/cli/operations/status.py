@@ -9,6 +9,7 @@ import msgspec
 
 from node.cli.saved_logins import any_saved
 from node.config.loader import ClusterConfig, load_config
+from node.console.backups_line import backups_line
 from node.console.screen import console, print_json, say
 from node.errors import SecretsError
 from node.observability.cluster_status import NodeView, Overview, config_warnings, explain, look_once, releases
@@ -53,6 +54,8 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
         from node.console.cluster_table import status_panel
 
         console().print(status_panel(overview))
+        if line := backups_line(overview.views):
+            say(line)
         for text in config_warnings(overview):
             say(f"warning: {text}")
         if overview.can_commit and any_saved(config.id) and (advice := _advice(config, timeout_s)):

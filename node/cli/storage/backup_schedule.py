@@ -17,7 +17,7 @@ from node.backup.drill import drill
 from node.backup.identity import local_exchange
 from node.backup.owners import Owners, choose
 from node.backup.point_in_time import shown
-from node.backup.stores import Store, StoredBackup, backups_in, fetch, open_store
+from node.backup.stores import Store, StoredBackup, backups_in, fetch, fingerprint, open_store
 from node.config.loader import ClusterConfig, config_of, find_config, load_config
 from node.config.writer import with_table
 from node.console.screen import console, print_json
@@ -25,6 +25,7 @@ from node.console.tables import Columns
 from node.errors import OperatorError, SecretsError
 from node.install import bundle
 from node.observability.cluster_status import NodeView, look_once
+from node.security import owners
 from storage.files import replace
 
 _MINUTES: Final = {"m": 1, "h": 60, "d": 1_440}
@@ -61,9 +62,10 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
         config = config_of(found, text)  # validate before writing
         if config.backup.to:
             list(open_store(config, config.backup).names())  # check that the destination is reachable
-        mode = found.stat().st_mode
+        old_file = found.stat()
         replace(found, text.encode())
-        found.chmod(mode)  # the nodes may run as another user
+        found.chmod(old_file.st_mode)  # the nodes may run as another user
+        owners.give_to(old_file, found)
         has_bundles = (found.parent / bundle.DIRECTORY).is_dir()
         if has_bundles or len({node.api.host for node in before.nodes}) > 1:
             typer.echo(
@@ -72,10 +74,18 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
                 err=as_json,
             )
     config = load_config(found)
-    _show(config, as_json)
+    is_store_new = "to" in changes or "endpoint" in changes  # the nodes have not read the file yet
+    _show(config, as_json, [] if is_store_new else _nodes_with_another_store(config))
 
 
-def _show(config: ClusterConfig, as_json: bool) -> None:
+def _nodes_with_another_store(config: ClusterConfig) -> list[str]:
+    if not config.backup.to:
+        return []
+    stores = {view.node: view.backups.store for view in _running_nodes(config) if view.backups is not None}
+    return [name for name, store in stores.items() if store not in ("", fingerprint(config.backup))]
+
+
+def _show(config: ClusterConfig, as_json: bool, elsewhere: list[str]) -> None:
     settings = config.backup
     stored, exchange = list[StoredBackup](), None
     if settings.to:
@@ -83,7 +93,8 @@ def _show(config: ClusterConfig, as_json: bool) -> None:
         stored, exchange = Owners(store).identify(backups_in(store, config.id)), local.id if local else None
     if as_json:
         backups = [one._asdict() for one in stored]
-        print_json(msgspec.json.encode({"schedule": settings, "backups": backups, "exchange": exchange}))
+        output = {"schedule": settings, "backups": backups, "exchange": exchange, "other_store_nodes": elsewhere}
+        print_json(msgspec.json.encode(output))
         return
     if not settings.to:
         typer.echo("No backups are scheduled. Enable them with `qaexchange backup schedule --to DIR`.")
@@ -98,6 +109,11 @@ def _show(config: ClusterConfig, as_json: bool) -> None:
         typer.echo(f"Once a backup is there, running nodes add the log every {settings.log_every_seconds} s.")
     if exchange is not None:
         typer.echo(f"The exchange in {config.data_dir} has the identity {exchange}.")
+    if elsewhere:
+        typer.echo(
+            f"WARNING: another store is configured on {', '.join(elsewhere)}. Backups there count for the schedule, so "
+            "this store may get none. Unless you want that, see docs/operating.md#change-a-setting."
+        )
     if not stored:
         typer.echo("The store has no backups. If none appears, `qaexchange status` shows why.")
         return

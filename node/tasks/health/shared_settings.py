@@ -22,6 +22,7 @@ import trio
 from api.monitoring.problems import report
 from api.ports import MemberRules
 from consensus.ticks import next_tick
+from node.backup.stores import S3, fingerprint
 from node.config.loader import ClusterConfig
 from node.config.schema import BackupConfig
 from qaexchange.bodies.admin.cluster import Problem
@@ -29,6 +30,7 @@ from qaexchange.bodies.admin.cluster import Problem
 POLL_S: Final = 15.0
 WARN_AFTER_S: Final = 1_800.0
 ANSWER_VALID_S: Final = 60.0  # so that one slow response does not start the wait for the warning again
+_BUCKET: Final = "backup.bucket"
 _KEYS: Final = (
     "api.token_hours",
     "api.login_days",
@@ -61,6 +63,7 @@ def checksums(config: ClusterConfig, backup: BackupConfig, created_at_level: int
         values["history.new_exchange_tick_days"] = config.history.new_exchange_tick_days
     values["backup.to"] = bool(backup.to)
     if backup.to:
+        values[_BUCKET] = fingerprint(backup) if backup.to.startswith(S3) else ""  # directories may differ on purpose
         values["backup.keep_last"] = backup.keep_last
         values["backup.keep_days"] = backup.keep_days
         values["backup.keep_log_days"] = backup.keep_log_days
@@ -77,6 +80,8 @@ def unloaded_edits(node: str, running: Mapping[str, str], in_file: Mapping[str, 
 
 
 def _shown(key: str) -> str:
+    if key == _BUCKET:
+        return "the bucket in `[backup] to` and `endpoint`"
     table, _, name = key.partition(".")
     return f"`[{table}] {name}`"
 

@@ -111,6 +111,8 @@ class ScheduledBackups(msgspec.Struct, frozen=True):
     store: str = ""  # a hash of the store's location; empty before 0.17.0
     failed: bool = False  # this node's own last attempt has failed
     second_hand: bool = False  # this node knows the latest backup only from another node, not from its store
+    shipped_ns: int | None = None  # the time of the last log entry in this node's store
+    unshipped_s: float | None = None  # the longest that an entry may have waited to be shipped; 0 if none waits
 
 
 class HashAt(msgspec.Struct):
