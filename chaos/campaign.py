@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import shutil
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -14,19 +15,20 @@ from rich.markup import escape
 from rich.status import Status
 from rich.text import Text
 
-from chaos import directory, verdict
+from chaos import directory, history, verdict
 from chaos.checkers.program import ProgramVerdict
 from chaos.directory import Outcome
-from chaos.faults.orders import THE_PROGRAM
-from chaos.history import AnyRecord, Done, Fault, HistoryError, Note
+from chaos.history import THE_PROGRAM, AnyRecord, Done, Fault, HistoryError, Note
 from chaos.junit import junit
 from chaos.report import Report, title
 from chaos.run import RunOptions, run_scenario
 from chaos.run import run_on_cluster as run_attended
 from chaos.scenarios import Scenario
+from chaos.timeline import timeline
 from node.config.loader import ClusterConfig
 
 VIOLATIONS_PRINTED: Final = 5
+OUTAGES_PRINTED: Final = 20
 OUTPUT_TAIL_BYTES: Final = 1_000  # of a program that crashed, or never met a fault
 _STYLES: Final[dict[Outcome, str]] = {"passed": "green", "skipped": "yellow", "failed": "bold red", "invalid": "red"}
 
@@ -41,7 +43,7 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
             run_dir = to / f"{scenario.id}-{seed}"
             _print(console, f"[bold]{scenario.id}[/] {escape(scenario.name)}, seed {seed}")
             with console.status("starting a cluster") as status:
-                printer = ProgressPrinter(console, status, scenario.fault_names)
+                printer = ProgressPrinter(console, status)
                 trio.run(run_scenario, scenario, seed, run_dir, options, printer)
                 status.update("judging")
                 outcome = judge(run_dir, console)
@@ -61,9 +63,8 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
             _print(console, "", f"  {one.outcome}; reproduce with: {one.run.command}")
     if made.silences:
         _print(console, "outage after a fault of the leader (the longest time without an acknowledgement):")
-    names = {recorded: own for scenario in scenarios for recorded, own in scenario.fault_names.items()}
     for kind in made.silences:
-        _print(console, "", f"  {names.get(kind.name, kind.name)}: {kind.summary()}")
+        _print(console, "", f"  {kind.name}: {kind.summary()}")
     _print(console, "", f"{to / directory.PAGE}")
     return exit_status([*counts, *interrupted])
 
@@ -136,8 +137,13 @@ def judge(place: Path, console: Console) -> Outcome:
             _print(console, "", f"  {acknowledged:,.0f} commands acknowledged in {ended.seconds:.0f} s")
         for note in result.notes:
             _print(console, "", f"  {note}")
-        if result.not_run and not is_brief:
-            _print(console, "", f"  checks not run, for lack of evidence: {'; '.join(map(title, result.not_run))}")
+        _print_outages(place, console, has_program=of_program is not None)
+        if result.outage is not None and result.outage.longest is not None:
+            failed = "FAILED: " if directory.exceeds_max_outage(ended, result) else ""
+            _print(console, "", f"  {failed}{result.outage.text}")
+        missed = [name for name in result.not_run if name not in ended.unused_checks]
+        if missed and not is_brief:
+            _print(console, "", f"  checks not run, for lack of evidence: {'; '.join(map(title, missed))}")
         for violation in result.violations[:VIOLATIONS_PRINTED]:
             where = f" (history, line {', '.join(map(str, violation.lines))})" if violation.lines else ""
             _print(console, "", f"  VIOLATION ({title(violation.judge)}): {violation.message}{where}")
@@ -148,6 +154,20 @@ def judge(place: Path, console: Console) -> Outcome:
             _print(console, f"  the program: [{_STYLES[of_program]}]{of_program}[/]", caveat)
             _print_program(result.program, place / directory.PROGRAM_OUTPUT, console)
     return directory.outcome(ended, result)
+
+
+def _print_outages(place: Path, console: Console, *, has_program: bool) -> None:
+    """Print each fault's outage, unless the summary of the failover times will have it."""
+    faults = timeline(record for _, record in history.read(place / directory.HISTORY)).blows
+    faults = [fault for fault in faults if fault.is_labelled or has_program or fault.silence_s is None]
+    faults = [fault for fault in faults if fault.target != THE_PROGRAM]
+    faults.sort(key=lambda fault: fault.outage.seconds if fault.outage else math.inf, reverse=True)
+    if faults:
+        _print(console, "", "  outage of each fault (the longest time without an acknowledged write):")
+    for fault in sorted(faults[:OUTAGES_PRINTED], key=lambda fault: fault.from_s):
+        _print(console, "", f"  {fault.from_s:6.1f} s  {fault.name} {fault.target}: {fault.outage_text}")
+    if len(faults) > OUTAGES_PRINTED:
+        _print(console, "", f"    and {len(faults) - OUTAGES_PRINTED} shorter ones, which the report has")
 
 
 def _print_program(program: ProgramVerdict, output: Path, console: Console) -> None:
@@ -170,8 +190,7 @@ def _print_program(program: ProgramVerdict, output: Path, console: Console) -> N
 class ProgressPrinter:
     """Prints the progress of a chaos run: one line per fault, and a request count beside the spinner."""
 
-    def __init__(self, console: Console, status: Status, fault_names: Mapping[str, str] | None = None) -> None:
-        self._fault_names = fault_names or {}
+    def __init__(self, console: Console, status: Status) -> None:
         self._console = console
         self._status = status
         self._answers = 0
@@ -182,7 +201,7 @@ class ProgressPrinter:
             if self._answers % 100 == 1:
                 self._status.update(f"{record.at_s:.0f} s, requests answered: {self._answers:,}")
         elif isinstance(record, Fault) and record.phase != "injected":
-            name = self._fault_names.get(record.name, record.name)
+            name = record.label or record.name
             what = name if record.target == THE_PROGRAM else f"{name} {record.target}"
             self._tell(record.at_s, f"{what}: {record.detail or record.phase}")
         elif isinstance(record, Note) and "connection" not in record.text:

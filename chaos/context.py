@@ -39,6 +39,7 @@ class ScenarioContext:
     smoke: bool
     program: Session | None = None  # a user's program, if one is under test
     _active: int = 0  # faults that are not healed yet
+    _injected: int = 0
 
     def some(self, options: Sequence[T]) -> list[T]:
         """Return the given choices shuffled by the run's seed. A short (smoke) run gets only the first of them."""
@@ -55,28 +56,35 @@ class ScenarioContext:
         self.traffic.history.note(text)
 
     @asynccontextmanager
-    async def fault(self, fault: Fault) -> AsyncIterator[None]:
-        """Inject and verify a fault, and heal it when the block ends. Raises NotInjected.
+    async def fault(self, fault: Fault, label: str = "", *, wait_for_order: bool = True) -> AsyncIterator[None]:
+        """Inject and verify a fault, and heal it when the block ends. `label` is its name in a scenario file. Raises
+        NotInjected.
 
         With a user's program, the first of overlapping faults waits for one of its orders, and meets it. Raises
         NoMoreOrders. After an exception the fault is not healed, because the run ends and the harness cleans up.
         """
-        if self.program is not None and not self._active:
+        if self.program is not None and wait_for_order and not self._active:
             await self.program.catch()
         self._active += 1
-        self._record(fault, "injected")
+        self._injected += 1
+        history, number = self.traffic.history, self._injected
+
+        def record(phase: Phase, detail: str = "") -> None:
+            history.write(FaultRecord(history.now(), fault.name, fault.target, phase, detail, label, number))
+
+        record("injected")
         try:
             await fault.inject(self.rig)
             if self.program is not None:
                 self.program.tap.release()
-            self._record(fault, "verified", await fault.verify(self.rig))
+            record("verified", await fault.verify(self.rig))
         except NotInjected as error:
-            self._record(fault, "failed", str(error))
+            record("failed", str(error))
             raise
         yield
         await fault.heal(self.rig)
         self._active -= 1
-        self._record(fault, "healed")
+        record("healed")
 
     async def trade(self, seconds: float = 1.0) -> None:
         """Let the clients trade for `seconds`, then wait until a new request is acknowledged. Raises Stuck."""
@@ -91,6 +99,3 @@ class ScenarioContext:
         """Wait until all running nodes follow one leader and clients make progress. Raises LocalClusterError, Stuck."""
         await self.rig.ready()
         await self.trade(0.2)
-
-    def _record(self, fault: Fault, phase: Phase, detail: str = "") -> None:
-        self.traffic.history.write(FaultRecord(self.traffic.history.now(), fault.name, fault.target, phase, detail))

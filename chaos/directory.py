@@ -12,7 +12,7 @@ fills.jsonl     that program's own record of its fills (`chaos.checkers.own_reco
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal
 
@@ -31,6 +31,7 @@ LOG: Final = "log"
 PRINTED: Final = "logs"
 TRACEBACK: Final = "traceback.txt"  # written if chaos itself crashes
 STARVED_LOAD_PER_CORE: Final = 4
+SPECIAL_CHECKS: Final = ("crowds", "greedy")  # only a scenario with its own clients provides their evidence
 
 Outcome = Literal["passed", "failed", "invalid", "skipped"]
 
@@ -61,6 +62,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     stuck: str = ""  # how the cluster failed to recover after all faults were healed
     load_max: float = 0.0  # the machine's highest one-minute load average during the run
     cores: int = 0  # of the machine
+    unused_checks: Sequence[str] = SPECIAL_CHECKS  # the checkers for which the scenario provides no evidence
 
 
 def outcome(run: Run, verdict: Verdict | None) -> Outcome:
@@ -96,11 +98,22 @@ def program_outcome(run: Run, verdict: Verdict | None) -> Outcome | None:
     return "passed" if verdict.program.passed else "failed"
 
 
+def breaks_guarantee(run: Run, verdict: Verdict | None) -> bool:
+    return bool(run.stuck or (verdict is not None and verdict.violations))
+
+
+def exceeds_max_outage(run: Run, verdict: Verdict | None) -> bool:
+    """Return True if a valid run had a longer outage than its scenario file allows."""
+    if verdict is None or verdict.outage is None:
+        return False
+    return verdict.outage.is_exceeded and verdict.valid and not run.broken
+
+
 def exchange_outcome(run: Run, verdict: Verdict | None) -> Outcome:
     """Return the outcome for the exchange. A violated guarantee fails the run even if it is also invalid."""
     if run.skipped:
         return "skipped"
-    if run.stuck or (verdict is not None and verdict.violations):
+    if breaks_guarantee(run, verdict) or exceeds_max_outage(run, verdict):
         return "failed"
     return "passed" if verdict is not None and verdict.passed and not run.broken else "invalid"
 

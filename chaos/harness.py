@@ -54,6 +54,7 @@ class Harness:
     disks: Mapping[str, MountedDisk] = field(default_factory=dict)  # by node: needs "fuse"
     launches: Mapping[str, Launch] = field(default_factory=dict)  # launch settings of the current release, by node
     earlier: Mapping[str, Path] = field(default_factory=dict)  # path of each earlier release; needs "releases"
+    kept_down: set[str] = field(default_factory=set)  # the nodes that only their own process fault may restart
 
     @classmethod
     @asynccontextmanager
@@ -192,6 +193,12 @@ class Harness:
                         return leader.node
                     await trio.sleep(_POLL_S)
         raise NoLeader(f"no node led for {timeout_s:g} s: the cluster did not elect a leader that can commit")
+
+    async def current_leader(self) -> str | None:
+        """Return the node that believes that it leads, if there is one, even if it cannot commit."""
+        async with StatusPoller(self.config) as observer:
+            leader = (await observer.look()).leader
+        return None if leader is None else leader.node
 
     async def follower(self, timeout_s: float = LEADER_TIMEOUT_S) -> str:
         """Return the first running follower. Raises NoLeader."""

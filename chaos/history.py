@@ -30,6 +30,7 @@ GreedPhase = Literal["without", "with", "over"]
 Level = Literal["", "linearizable", "leader", "stale"]
 
 RUN_ENDED: Final = "the run ended before the answer came"  # error of a request abandoned at the end of a run
+THE_PROGRAM: Final = "(program)"  # the target of a fault that hits an order of a user's program
 BUFFER_BYTES: Final = 1 << 18  # write buffer; the history is never held in memory
 
 
@@ -89,13 +90,15 @@ class Pushed(Record, frozen=True, gc=False, tag="pushed"):
 
 class Fault(Record, frozen=True, gc=False, tag="fault"):
     """A history record for one phase of a fault, such as injected or healed. If a fault is never recorded as
-    `verified`, the run is invalid.
+    `verified`, the run is invalid. `name` is its mechanism, such as SIGKILL.
     """
 
     name: str
     target: str
     phase: Phase
     detail: str = ""
+    label: str = ""  # its name in a scenario file, such as kill
+    number: int = 0  # tells apart equal faults that overlap; 0 before release 0.18.0
 
 
 class Seen(Record, frozen=True, gc=False, tag="seen"):
@@ -244,9 +247,21 @@ class LoadEnded(Record, frozen=True, gc=False, tag="load ended"):
     """A history record for the moment at which the test clients stop sending. Silence after it is no outage."""
 
 
+class Majority(Record, frozen=True, gc=False, tag="majority"):
+    """A history record for the moment at which a file's faults leave no working majority, or allow one again."""
+
+    exists: bool
+
+
+class OutageLimit(Record, frozen=True, gc=False, tag="outage limit"):
+    """A history record with a scenario file's `max_outage`, which applies from now until the load ends."""
+
+    seconds: float
+
+
 AnyRecord = (
     Invoke | Done | Pushed | Fault | Seen | Held | Offered | Greed | Taken | Served | Note | Required | Restored
-    | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded
+    | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded | Majority | OutageLimit
 )  # fmt: skip
 
 

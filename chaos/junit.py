@@ -46,6 +46,9 @@ def _of_exchange(one: RunView) -> Iterator[_Case]:
     result = "skipped" if run.skipped else "failure" if run.stuck else "error" if is_invalid else ""
     reasons = [*filter(None, (run.skipped, run.stuck, run.broken)), *(verdict.notes if verdict else ())]
     yield _Case("the run is valid, and the cluster recovered", result, reasons)
+    if verdict is not None and verdict.outage is not None:
+        result = "failure" if one.exceeds_max_outage else "skipped" if is_invalid else ""
+        yield _Case("no outage exceeds max_outage", result, [verdict.outage.text])
     for name, count in one.checks.items():
         lines = [violation.message for violation in one.violations if violation.judge == name]
         if count is None:

@@ -116,7 +116,8 @@ class Network:
         self._tables += 1
         table = f"chaos{self._tables}"
         chance = "" if share >= 1 else f"numgen random mod 1000 < {round(share * 1000)} "
-        lines = [f"table bridge {table} {{", "chain lost {", "type filter hook forward priority 0;"]
+        hook = f"type filter hook forward priority {-self._tables};"  # the newest rule counts packets first
+        lines = [f"table bridge {table} {{", "chain lost {", hook]
         for source, target in pairs:
             match = f"ip saddr {self.host(source)} ip daddr {self.host(target)}"
             lines += [f"{match} counter", f"{match} {chance}counter drop"]

@@ -94,6 +94,14 @@ class RunView:
         return directory.exchange_outcome(self.run, self.verdict)
 
     @property
+    def breaks_guarantee(self) -> bool:
+        return directory.breaks_guarantee(self.run, self.verdict)
+
+    @property
+    def exceeds_max_outage(self) -> bool:
+        return directory.exceeds_max_outage(self.run, self.verdict)
+
+    @property
     def program_outcome(self) -> directory.Outcome | None:
         return directory.program_outcome(self.run, self.verdict)
 
@@ -151,10 +159,12 @@ class Outages:
 
     name: str
     seconds: list[float]  # ascending
+    has_goals: bool = True  # the goals do not apply to a scenario file, which has its own timeouts and limit
 
     @property
     def figures(self) -> dict[str, Figure]:
-        gates = GATES.get(self.name.removesuffix(_OVERLOADED), ((None, None),) * 3)
+        goals = GATES if self.has_goals else {}
+        gates = goals.get(self.name.removesuffix(_OVERLOADED), ((None, None),) * 3)
         values = {"p50": _rank(self.seconds, 0.5), "p99": _rank(self.seconds, 0.99), "max": self.seconds[-1]}
         return {
             name: Figure(value, "s", gate, aim)
@@ -275,16 +285,23 @@ class Report:
 
 
 def silences(timelines: Iterable[Timeline | None]) -> list[Outages]:
-    """Group the outage durations of all runs by the kind of fault that caused them, and by overload."""
-    found: dict[str, list[float]] = {name: [] for name in GATES}
+    """Group the outage durations of all runs by the kind of fault that caused them, and by overload.
+
+    A scenario file's fault is left out unless it came several times, because each one is shown with its own outage.
+    """
+    found: dict[tuple[str, bool], list[float]] = {(name, True): [] for name in GATES}
     for made in timelines:
         if made is None:
             continue
         suffix = _OVERLOADED if made.overloaded else ""
         for fault in made.blows:
             if fault.silence_s is not None:
-                found.setdefault(fault.kind + suffix, []).append(fault.silence_s)
-    return [Outages(name, sorted(seconds)) for name, seconds in found.items() if seconds]
+                found.setdefault((fault.kind + suffix, not fault.is_labelled), []).append(fault.silence_s)
+    return [
+        Outages(name, sorted(seconds), has_goals)
+        for (name, has_goals), seconds in found.items()
+        if len(seconds) >= (1 if has_goals else 2)
+    ]
 
 
 def grade(figure: Figure) -> str:

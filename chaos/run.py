@@ -26,7 +26,8 @@ from chaos.directory import Run
 from chaos.environment import commit, load_average, machine, now
 from chaos.faults import NotInjected
 from chaos.harness import Harness, NoLeader
-from chaos.history import AnyRecord, Done, History, Unchecked
+from chaos.history import AnyRecord, Done, History, OutageLimit, Unchecked
+from chaos.privileges import NEEDS_ROOT
 from chaos.program import session
 from chaos.program.options import ProgramOptions
 from chaos.scenarios import Scenario
@@ -71,12 +72,14 @@ async def run_scenario(
     Failures are recorded in the returned `Run`, which is also saved. KeyboardInterrupt is re-raised after saving.
     """
     run_options = run_options or RunOptions()
+    size = scenario.size if run_options.program is None else session.BESIDE
     run = Run(
         scenario=scenario.id,
         name=scenario.name,
         what=scenario.what,
         seed=seed,
         command=command(scenario, seed, run_options),
+        unused_checks=_unused_checks(scenario, size),
     )
 
     async def act(watched: Watcher) -> None:
@@ -84,20 +87,28 @@ async def run_scenario(
         program, needs = run_options.program, scenario.needs
         if program is not None:
             needs |= {"proxy"}
-            tables.update(session.TABLES)
+            tables = {**session.TABLES, **tables}
         async with Harness.open(
-            cluster, needs=needs, bug=run_options.bug, seed=seed, prepare=scenario.prepare, **tables
+            cluster,
+            needs=needs,
+            nodes=scenario.nodes,
+            bug=run_options.bug,
+            seed=seed,
+            prepare=scenario.prepare,
+            **tables,
         ) as harness:
             await harness.ready()
-            urls, size = harness.urls(), scenario.size
+            urls = harness.urls()
             if program is not None:
                 await session.open_market(harness, seed)
-                urls, size = [node.api_url for node in harness.config.nodes], session.BESIDE
+                urls = [node.api_url for node in harness.config.nodes]
             async with traffic(harness.config, urls, to, seed, size, watched) as here:
                 stage = ScenarioContext(harness, here, random.Random(seed), run_options.smoke)  # noqa: S311 (a seeded run)
                 await stage.trade(0.5)
                 async with session.running(program, stage, to) if program else nullcontext() as running:
                     stage.program = running
+                    if scenario.max_outage_s is not None:
+                        here.history.write(OutageLimit(here.history.now(), scenario.max_outage_s))
                     while True:
                         await scenario.script(stage)
                         if here.history.now() >= run_options.seconds:
@@ -108,7 +119,26 @@ async def run_scenario(
                         await stage.trade(0.2)
                 await stage.settle()
 
-    return await _recorded(run, to, act, watcher)
+    run = await _recorded(run, to, act, watcher)
+    if NEEDS_ROOT in run.skipped and scenario.without_root:
+        run = replace(run, skipped=f"{run.skipped}; without root, use `{scenario.without_root}`")
+        directory.save(to, run)
+    return run
+
+
+def _unused_checks(scenario: Scenario, size: Size) -> list[str]:
+    """Return the names of the checkers that get no evidence from a scenario's script and clients."""
+    drivers = size.drivers(has_fix="releases" not in scenario.needs)
+    has_evidence = {
+        **dict.fromkeys(directory.SPECIAL_CHECKS, False),
+        "fix": "fix socket" in drivers,
+        "copies": "diff socket" in drivers,
+        "mirrors": "plain socket" in drivers,
+        "streams": size.batch == 1,
+        "privacy": size.batch == 1,
+        "search": size.savers > 0,
+    }
+    return [name for name, is_fed in has_evidence.items() if not is_fed and name not in scenario.own_checks]
 
 
 def command(scenario: Scenario, seed: int, run_options: RunOptions) -> str:

@@ -23,6 +23,16 @@ LOOPBACK: Final = "127.0.0.1"
 OWN_SOURCE: Final = "127.0.0.2"  # tells our own clients from a user's program
 
 
+@dataclass(frozen=True, slots=True)
+class Impairment:
+    """What one fault does to a direction. The fields are those of `Direction.change`."""
+
+    delay_s: float = 0.0
+    jitter_s: float = 0.0
+    piece_bytes: int = 0
+    held: bool = False
+
+
 @dataclass(slots=True)
 class Direction:
     """The faults applied to one direction of a TCP proxy's traffic. `late_s` holds the shortest and longest delay
@@ -36,6 +46,7 @@ class Direction:
     late_s: tuple[float, float] | None = None
     _changed: float = 0.0
     _open: trio.Event = field(default_factory=trio.Event)
+    _impairments: list[Impairment] = field(default_factory=list, init=False)
 
     def __post_init__(self) -> None:
         self._open.set()
@@ -52,6 +63,25 @@ class Direction:
             self._open = trio.Event()
         elif not held:
             self._open.set()
+
+    def add(self, impairment: Impairment) -> None:
+        """Apply one more fault. Delays add up, and any hold holds."""
+        self._impairments.append(impairment)
+        self._combine()
+
+    def remove(self, impairment: Impairment) -> None:
+        """Heal one fault, and leave the others."""
+        self._impairments.remove(impairment)
+        self._combine()
+
+    def _combine(self) -> None:
+        active = self._impairments
+        self.change(
+            delay_s=sum(fault.delay_s for fault in active),
+            jitter_s=sum(fault.jitter_s for fault in active),
+            piece_bytes=min((fault.piece_bytes for fault in active if fault.piece_bytes), default=0),
+            held=any(fault.held for fault in active),
+        )
 
     async def pass_on(self) -> None:
         """Wait for as long as a fault is holding back the traffic in this direction."""

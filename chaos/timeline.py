@@ -13,13 +13,12 @@ from itertools import zip_longest
 from math import inf
 from typing import Final
 
-from chaos.history import AnyRecord, Done, Fault, Invoke, LoadEnded, Note, Offered, Seen, acknowledged
+from chaos.history import THE_PROGRAM, AnyRecord, Done, Fault, Invoke, LoadEnded, Note, Offered, Seen, acknowledged
+from chaos.outages import WRITES, Outage, OutageMeter
 
 SLICES: Final = 240  # buckets on the time axis
 NOTES_MAX: Final = 200
-CHANGES: Final = frozenset(
-    ("submit", "submit_many", "cancel", "modify", "cancel_all", "deposit", "withdraw", "transfer")
-)
+CHANGES: Final = WRITES
 CLUSTER_CODES: Final = 5_000  # codes from here up are cluster errors, not exchange rejections (api/errors.py)
 # Seconds without an acknowledgement: (goal, stretch goal) for p50, p99 and max.
 GATES: Final[dict[str, tuple[tuple[float | None, float | None], ...]]] = {
@@ -49,7 +48,7 @@ class FaultSpan:
     """The time span of a fault, from its injection to its healing.
 
     `leader` is true if the fault hit the leader of a healthy cluster. `silence_s` is then the longest time without an
-    acknowledgement before the next fault.
+    acknowledgement before the next fault, which is a sample of the failover time. `outage` is measured for any fault.
     """
 
     name: str
@@ -60,6 +59,9 @@ class FaultSpan:
     failure: str = ""
     leader: bool = False
     silence_s: float | None = None
+    is_labelled: bool = False  # `name` is that of a scenario file
+    outage: Outage | None = None
+    outage_text: str = ""  # the outage, or why there is none
 
     @property
     def kind(self) -> str:
@@ -94,14 +96,16 @@ class Timeline:
 
 
 def timeline(records: Iterable[AnyRecord]) -> Timeline:
-    """Compute a chaos run's chart data in one pass over its history, using 24 bytes of memory per request."""
+    """Compute a chaos run's chart data in one pass over its history, using 40 bytes of memory per request."""
     made = Timeline()
     asked: dict[int, float] = {}  # open operations
     answered, latencies, counts = array("d"), array("d"), array("L")
-    open_faults: dict[tuple[str, str], FaultSpan] = {}
+    open_faults: dict[tuple[str, str, int], FaultSpan] = {}
+    meter = OutageMeter()
     load_end_s = inf
     for record in records:
         made.seconds = record.at_s
+        meter.record(record)
         match record:
             case Invoke() if record.action in CHANGES:
                 asked[record.op] = record.at_s
@@ -134,6 +138,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
                 pass
     _slice(made, answered, latencies, counts)
     _silences(made, answered, load_end_s)
+    _add_outages(made.blows, meter)
     return made
 
 
@@ -147,11 +152,12 @@ def _add_status(spans: list[RoleSpan], seen: Seen) -> None:
         spans.append(RoleSpan(seen.at_s, seen.at_s, seen.role, seen.term))
 
 
-def _add_fault(made: Timeline, open_faults: dict[tuple[str, str], FaultSpan], fault: Fault) -> None:
-    key = (fault.name, fault.target)
+def _add_fault(made: Timeline, open_faults: dict[tuple[str, str, int], FaultSpan], fault: Fault) -> None:
+    key = (fault.name, fault.target, fault.number)
     span = open_faults.get(key)
     if span is None or fault.phase == "injected":
-        span = open_faults[key] = FaultSpan(fault.name, fault.target, fault.at_s)
+        span = open_faults[key] = FaultSpan(fault.label or fault.name, fault.target, fault.at_s)
+        span.is_labelled = bool(fault.label)
         # This also matches a leader that is alone on its side of a partition.
         span.leader = _healthy(made) and leader(made.nodes) in fault.target.split(" | ")
         made.blows.append(span)
@@ -161,6 +167,41 @@ def _add_fault(made: Timeline, open_faults: dict[tuple[str, str], FaultSpan], fa
         span.failure = fault.detail or "there is no evidence that the fault took effect"
     elif fault.phase == "healed":
         span.to_s = fault.at_s
+
+
+def _add_outages(spans: Sequence[FaultSpan], meter: OutageMeter) -> None:
+    starts_s = [span.from_s for span in spans]
+    earlier: list[FaultSpan] = []
+    for index, span in enumerate(spans):
+        earlier = [other for other in earlier if other.to_s is None or other.to_s > span.from_s]
+        following = bisect_right(starts_s, span.to_s or span.from_s)
+        _add_outage(span, [*earlier, *spans[index + 1 : following + 1]], meter)
+        earlier.append(span)
+
+
+def _add_outage(span: FaultSpan, others: Sequence[FaultSpan], meter: OutageMeter) -> None:
+    """Find the longest outage while a fault is active, or afterwards for as long as no other fault is.
+
+    `others` are the faults that overlap it, and the first one after it.
+    """
+    if span.target == THE_PROGRAM:
+        span.outage_text = "none, because it hits only the program"
+        return
+    if span.failure:
+        span.outage_text = "not measured, because the fault did not take effect"
+        return
+    if span.to_s is None or not (meter.has_load_ended or meter.last_write_s > span.to_s):
+        span.outage_text = "not measured, because the run ended before the cluster had recovered"
+        return
+    next_fault_s = min((other.from_s for other in others if other.to_s is None or other.to_s > span.to_s), default=inf)
+    span.outage = meter.longest(span.from_s, max(span.to_s, meter.last_mark_before(next_fault_s)))
+    if span.outage is None:
+        span.outage_text = "not measured, because the test clients were not trading"
+        return
+    span.outage_text = span.outage.text
+    overlapping = dict.fromkeys(other.name for other in others if other.from_s < span.to_s)
+    if overlapping:
+        span.outage_text += f" (overlaps {', '.join(overlapping)})"
 
 
 def _healthy(made: Timeline) -> bool:

@@ -39,6 +39,7 @@ from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
 from chaos.evidence import Evidence
 from chaos.history import AnyRecord, Done, Fault, Held, Offered, Pushed, Seen, Unchecked
+from chaos.outages import OutageMeter, OutageVerdict
 from chaos.replicated_log import LogError
 from node.exchange.codec import CodecError
 
@@ -65,6 +66,7 @@ class Verdict(msgspec.Struct):
     notes: list[str] = []  # why the run is invalid, and what could not be checked
     not_run: list[str] = []  # the checkers that had no evidence
     program: ProgramVerdict | None = None  # on a user's program; the other fields are about the exchange
+    outage: OutageVerdict | None = None  # if the scenario file has `max_outage`
 
     def write(self, directory: Path) -> None:
         (directory / VERDICT).write_bytes(msgspec.json.format(msgspec.json.encode(self)) + b"\n")
@@ -100,9 +102,11 @@ def judge(directory: Path) -> Verdict:
     checkers: Sequence[Checker] = (*of_log, *of_history)
     facts = ProgramFacts()
     following = [*checkers, facts]
+    meter = OutageMeter()
     line = 0
     for line, record in evidence.records():
         validity.record(record)
+        meter.record(record)
         _dispatch(following, "record", line, record)
     if not line:
         return Verdict(False, False, [], {}, ["trading never began: there is nothing to check"])
@@ -111,6 +115,9 @@ def judge(directory: Path) -> Verdict:
         notes.append("nothing was acknowledged: there is nothing to check")
     if not validity.traded:
         notes.append(validity.why_no_trade())
+    outage = meter.verdict()
+    if outage is not None and outage.longest is None:
+        notes.append(outage.text)
     valid = not notes
     notes += validity.unchecked
     if evidence.log.nodes:
@@ -149,7 +156,8 @@ def judge(directory: Path) -> Verdict:
         notes += ["the program cannot be judged without the whole log", *(one.message for one in facts.violations)]
     elif facts.phases:
         program = judge_program(facts, directory)
-    return Verdict(valid, valid and not violations, violations, figures, notes, not_run, program)
+    passed = valid and not violations and not (outage is not None and outage.is_exceeded)
+    return Verdict(valid, passed, violations, figures, notes, not_run, program, outage)
 
 
 def _replay(evidence: Evidence, checkers: list[Checker]) -> None:
@@ -205,13 +213,14 @@ class _Validity:
         if not isinstance(record, Fault):
             return
         self.faults.add(record.name)
-        key = (record.name, record.target)
+        name = record.label or record.name
+        key = (name, record.target)
         if record.phase == "injected":
             self._unverified[key] = self._unverified.get(key, 0) + 1
         elif record.phase == "verified":
             self._unverified[key] = self._unverified.get(key, 0) - 1
         elif record.phase == "failed":
-            self._failed.append(f"{record.name} of {record.target} failed: {record.detail}")
+            self._failed.append(f"{name} of {record.target} failed: {record.detail}")
 
     def why_no_trade(self) -> str:
         cause = f"; their first error was: {self._first_error}" if self._first_error else ""

@@ -41,6 +41,7 @@ class Availability(Checker):
         self._last_s = -1.0  # time of the latest acknowledgement
         # History line and time at which the last fault was healed; cleared by the next acknowledgement.
         self._healed: tuple[int, float] | None = None
+        self._active: set[int] = set()  # the numbers of the faults that are not healed yet
         self._asked_s = 0.0
         self._load_end_s = inf
 
@@ -50,8 +51,12 @@ class Availability(Checker):
             self._asked_s = record.at_s
         elif isinstance(record, Done):
             self._answer(record)
+        elif isinstance(record, Fault) and record.phase == "injected" and record.number:
+            self._active.add(record.number)
+            self._healed = None
         elif isinstance(record, Fault) and record.phase == "healed":
-            self._healed = (line, record.at_s)
+            self._active.discard(record.number)
+            self._healed = None if self._active else (line, record.at_s)
         elif isinstance(record, LoadEnded):
             self._load_end_s = record.at_s
 

@@ -51,10 +51,12 @@ class Finding(msgspec.Struct, frozen=True):
     at_s: float
     fault: int | None = None  # the number of the fault before it, from 0
     after: str = ""  # that fault's name
+    label: str = ""  # its name in a scenario file
 
     @property
     def text(self) -> str:
-        return f"{'proven' if self.proven else 'suspected'}{f' ({self.after})' if self.after else ''}: {self.message}"
+        fault = f" ({self.label or self.after})" if self.after else ""
+        return f"{'proven' if self.proven else 'suspected'}{fault}: {self.message}"
 
 
 class Check(msgspec.Struct, frozen=True):
@@ -179,8 +181,8 @@ class _Inquiry:
 
     def _finding(self, check: str, at_s: float, message: str, *, proven: bool = False) -> Finding:
         meeting = self._facts.meeting_before(at_s)
-        number, name = (meeting.number, meeting.name) if meeting else (None, "")
-        return Finding(check, proven, message, round(at_s, 3), number, name)
+        number, name, label = (meeting.number, meeting.name, meeting.label) if meeting else (None, "", "")
+        return Finding(check, proven, message, round(at_s, 3), number, name, label)
 
     def _next_order_s(self, meeting: Meeting) -> float:
         """Return the time of the first order that the program sent after a fault, apart from those that it hit."""

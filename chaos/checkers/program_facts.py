@@ -52,6 +52,7 @@ class Meeting:
     following: int = 0  # the place in `ProgramFacts.unharmed` of the first order after the fault
     waited_s: float = 0.0  # when the run stopped waiting for the program to give up on a late reply
     lost_cancel: bool = False
+    label: str = ""  # its name in a scenario file
 
 
 class ProgramFacts(Checker):
@@ -76,10 +77,10 @@ class ProgramFacts(Checker):
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Program):
             self.phases[record.phase] = record
-            if record.phase == "waited":
-                self._fault.waited_s = record.at_s
+            if record.phase == "waited" and self.meetings:  # a node's fault may have begun since
+                self.meetings[-1].waited_s = record.at_s
         elif isinstance(record, Fault) and record.phase == "injected":
-            self._fault = Meeting(self._fault.number + 1, record.name, record.at_s)
+            self._fault = Meeting(self._fault.number + 1, record.name, record.at_s, label=record.label)
         elif isinstance(record, Sent) and record.hit:
             self._meet()
             self._fault.hit[line] = record

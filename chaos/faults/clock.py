@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
@@ -39,10 +40,11 @@ class ClockJump:
         async with httpx.AsyncClient(trust_env=False, timeout=NOTICED_TIMEOUT_S) as client:
             with trio.move_on_after(NOTICED_TIMEOUT_S):
                 while True:
-                    date = parsedate_to_datetime((await client.get(url)).headers["date"])
-                    off = (date - datetime.now(UTC)).total_seconds()
-                    if abs(off - self.offset_s) < _RIGHT_S:
-                        return f"{self.target} reports the time {date:%H:%M:%S}, which is off by {off:+.0f} s"
+                    with suppress(httpx.TransportError):  # another fault may have stopped the node
+                        date = parsedate_to_datetime((await client.get(url)).headers["date"])
+                        off = (date - datetime.now(UTC)).total_seconds()
+                        if abs(off - self.offset_s) < _RIGHT_S:
+                            return f"{self.target} reports the time {date:%H:%M:%S}, which is off by {off:+.0f} s"
                     await trio.sleep(0.1)
         raise NotInjected(
             f"the clock jump did not take effect: the clock of {self.target} is off by {off:+.0f} s, not "

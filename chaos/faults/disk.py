@@ -223,9 +223,9 @@ async def _ended(harness: Harness, node: str) -> None:
 
 
 async def _repair(harness: Harness, node: str, **behaviour: bool) -> None:
-    """Remove a disk fault, and restart the node if it has stopped."""
+    """Remove a disk fault, and restart the node if it has stopped by itself."""
     await trio.to_thread.run_sync(partial(_disk(harness, node).change, **behaviour))
-    if not harness.cluster.is_running(node):
+    if not harness.cluster.is_running(node) and node not in harness.kept_down:
         harness.cluster.start(node)
 
 

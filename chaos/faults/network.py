@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import permutations
@@ -85,12 +86,17 @@ class Loss(_Dropping):
             rule.network.chatter(source, target)
         counts = rule.counts()
         for (source, target), (came, lost) in counts.items():
-            if not 0.5 * self.share < lost / max(came, 1) < 1.5 * self.share:
+            # With a low share, chance alone often misses by half. Five standard deviations allow for that.
+            expected = self.share * came
+            tolerance = max(0.5 * expected, 5 * math.sqrt(expected * (1 - self.share)))
+            if not came or abs(lost - expected) >= tolerance:
                 raise NotInjected(
                     f"the packet loss is not as configured: {lost} of {came} packets from {source} to {target} "
                     f"were lost, not {self.share:.0%}"
                 )
         came, lost = (sum(count) for count in zip(*counts.values(), strict=True))
+        if not lost:
+            raise NotInjected(f"the packet loss did not take effect: none of {came} packets was lost")
         return f"{lost} of {came} packets between the nodes were lost"
 
 

@@ -10,10 +10,10 @@ import trio
 
 from chaos.faults import Fault, NotInjected
 from chaos.harness import Harness
+from chaos.history import THE_PROGRAM
 from chaos.program.tap import Tap
 
 REPLY_WAIT_S: Final = 10.0
-THE_PROGRAM: Final = "(program)"  # the target of these faults
 
 
 @dataclass(slots=True)

@@ -16,7 +16,7 @@ from node.local.cluster import describe_exit
 from node.observability.cluster_status import StatusPoller
 
 ANSWER_TIMEOUT_S: Final = 20.0  # time for a restarted node's API server to respond
-STOPPED_TIMEOUT_S: Final = 1.0
+STOPPED_TIMEOUT_S: Final = 15.0  # a process stops only after its pending call to a slow FUSE disk
 
 
 @dataclass(slots=True)
@@ -29,12 +29,14 @@ class Kill:
     name: str = field(default="SIGKILL", init=False)
 
     async def inject(self, harness: Harness) -> None:
-        harness.cluster.kill(self.target)
+        harness.kept_down.add(self.target)
+        await _kill(harness, self.target)
 
     async def verify(self, harness: Harness) -> str:
         return _ended_by(harness, self.target, -signal.SIGKILL)
 
     async def heal(self, harness: Harness) -> None:
+        harness.kept_down.discard(self.target)
         harness.cluster.start(self.target)
 
 
@@ -46,12 +48,14 @@ class Stop:
     name: str = field(default="SIGTERM", init=False)
 
     async def inject(self, harness: Harness) -> None:
+        harness.kept_down.add(self.target)
         await harness.cluster.stop(self.target)
 
     async def verify(self, harness: Harness) -> str:
         return _ended_by(harness, self.target, 0)
 
     async def heal(self, harness: Harness) -> None:
+        harness.kept_down.discard(self.target)
         harness.cluster.start(self.target)
 
 
@@ -84,10 +88,11 @@ class Pause:
 @dataclass(slots=True)
 class KillAll:
     """A fault that kills every node with SIGKILL. Healing starts them in `order`, each once the previous one
-    responds.
+    responds, or without `one_by_one`, all at once.
     """
 
     order: Sequence[str]
+    one_by_one: bool = True
     name: str = field(default="SIGKILL of all", init=False)
 
     @property
@@ -95,10 +100,11 @@ class KillAll:
         return ", ".join(self.order)
 
     async def inject(self, harness: Harness) -> None:
+        harness.kept_down.update(self.order)
         for node in self.order:  # pause all first, because each kill waits for the exit
             harness.cluster.pause(node)
         for node in self.order:
-            harness.cluster.kill(node)
+            await _kill(harness, node)
 
     async def verify(self, harness: Harness) -> str:
         left = [node.name for node in harness.config.nodes if harness.cluster.is_running(node.name)]
@@ -107,12 +113,23 @@ class KillAll:
         return "; ".join([_ended_by(harness, node, -signal.SIGKILL) for node in self.order])
 
     async def heal(self, harness: Harness) -> None:
+        harness.kept_down.difference_update(self.order)
+        if not self.one_by_one:
+            harness.cluster.start(*self.order)
+            return
         async with StatusPoller(harness.config) as observer:
             for node in self.order:
                 harness.cluster.start(node)
                 with trio.move_on_after(ANSWER_TIMEOUT_S):  # the checkers report a node that never responds
                     while (await observer.ask(harness.config.node(node))).view is None:  # noqa: ASYNC110 (another process)
                         await trio.sleep(0.05)
+
+
+async def _kill(harness: Harness, node: str) -> None:
+    if harness.disks:  # the exit waits for a pending sync, and must not stall the clients and the proxies
+        await trio.to_thread.run_sync(harness.cluster.kill, node)
+    else:
+        harness.cluster.kill(node)
 
 
 def _ended_by(harness: Harness, node: str, expected: int) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -11,7 +11,7 @@ import trio
 from chaos.faults import NotInjected
 from chaos.harness import Harness
 from chaos.network import OUTSIDE
-from chaos.tcp_proxy import TcpProxy
+from chaos.tcp_proxy import Direction, Impairment, TcpProxy
 from node.observability.cluster_status import StatusPoller
 
 EVIDENCE_TIMEOUT_S: Final = 10.0  # time for every proxy between running nodes to carry a heartbeat
@@ -32,13 +32,12 @@ class Delay:
         return f"{1000 * self.delay_s:.0f} ± {1000 * self.jitter_s:.0f} ms{pieces} on all connections"
 
     async def inject(self, harness: Harness) -> None:
-        for wire in harness.wires.values():
-            for way in (wire.there, wire.back):
-                way.change(delay_s=self.delay_s, jitter_s=self.jitter_s, piece_bytes=self.piece_bytes)
+        for way in _directions(harness.wires.values()):
+            way.add(Impairment(self.delay_s, self.jitter_s, self.piece_bytes))
 
     async def verify(self, harness: Harness) -> str:
         ways = [wire.there for wire in _between_nodes(harness)]
-        if not ways or any(way.delay_s != self.delay_s for way in ways):
+        if not ways or any(way.delay_s < self.delay_s for way in ways):
             raise NotInjected("the network delay did not take effect: the TCP proxies are not set to that delay")
         with trio.move_on_after(EVIDENCE_TIMEOUT_S):
             while not all(way.carried for way in ways):  # noqa: ASYNC110 (many wires)
@@ -58,47 +57,58 @@ class Delay:
         return f"{carried} chunks of data between the nodes took {1000 * least:.0f} to {1000 * greatest:.0f} ms"
 
     async def heal(self, harness: Harness) -> None:
-        for wire in harness.wires.values():
-            wire.there.change()
-            wire.back.change()
+        for way in _directions(harness.wires.values()):
+            way.remove(Impairment(self.delay_s, self.jitter_s, self.piece_bytes))
 
 
 @dataclass(slots=True)
-class Distance:
-    """A fault that adds a round trip between one node and the others, as if it were in another city."""
+class RoundTrip:
+    """A fault that adds a round trip between `nodes` and the other nodes, as if they were in another city."""
 
-    node: str
+    nodes: Sequence[str]
     round_trip_s: float
     name: str = field(default="distance", init=False)
 
     @property
     def target(self) -> str:
-        return f"{self.node}, {1000 * self.round_trip_s:.0f} ms away"
+        return f"{', '.join(self.nodes)}, {1000 * self.round_trip_s:.0f} ms away"
 
     async def inject(self, harness: Harness) -> None:
-        self._delay(harness, self.round_trip_s / 2)
+        for way in _directions(_across(harness, self.nodes)):
+            way.add(Impairment(self.round_trip_s / 2))
 
     async def verify(self, harness: Harness) -> str:
-        """Verify that the node itself measures the round trip to every other node."""
+        """Verify that a proxy has delayed data. Other faults may keep the rest of them idle."""
+        ways = _directions(_across(harness, self.nodes))
+        with trio.move_on_after(EVIDENCE_TIMEOUT_S):
+            while True:
+                shortest_s = min((way.late_s[0] for way in ways if way.late_s is not None), default=0.0)
+                if round(shortest_s, 6) >= round(self.round_trip_s / 2, 6):
+                    return f"data takes at least {1000 * shortest_s:.0f} ms each way"
+                await trio.sleep(0.02)
+        raise NotInjected(f"no data of {', '.join(self.nodes)} was delayed within {EVIDENCE_TIMEOUT_S:g} s")
+
+    async def heal(self, harness: Harness) -> None:
+        for way in _directions(_across(harness, self.nodes)):
+            way.remove(Impairment(self.round_trip_s / 2))
+
+
+@dataclass(slots=True)
+class Distance(RoundTrip):
+    """The round trip of one node in a healthy cluster, which that node must itself measure to every other node."""
+
+    async def verify(self, harness: Harness) -> str:
+        (node,) = self.nodes
         async with StatusPoller(harness.config) as poller:
             with trio.move_on_after(EVIDENCE_TIMEOUT_S):
                 while True:
-                    view = (await poller.ask(harness.config.node(self.node))).view
+                    view = (await poller.ask(harness.config.node(node))).view
                     members = () if view is None else view.members
-                    seen_ms = [member.round_trip_ms or 0.0 for member in members if member.name != self.node]
+                    seen_ms = [member.round_trip_ms or 0.0 for member in members if member.name != node]
                     if min(seen_ms, default=0.0) >= 1000 * self.round_trip_s:
-                        return f"{self.node} measures round trips of {min(seen_ms):.0f} to {max(seen_ms):.0f} ms"
+                        return f"{node} measures round trips of {min(seen_ms):.0f} to {max(seen_ms):.0f} ms"
                     await trio.sleep(0.2)
-        raise NotInjected(f"{self.node} does not measure the round trip that was injected")
-
-    async def heal(self, harness: Harness) -> None:
-        self._delay(harness, 0.0)
-
-    def _delay(self, harness: Harness, delay_s: float) -> None:
-        for ends, wire in harness.wires.items():
-            if self.node in ends and OUTSIDE not in ends:
-                wire.there.change(delay_s=delay_s)
-                wire.back.change(delay_s=delay_s)
+        raise NotInjected(f"{node} does not measure the round trip that was injected")
 
 
 @dataclass(slots=True)
@@ -117,9 +127,8 @@ class Hold:
         return ", ".join(self.nodes)
 
     async def inject(self, harness: Harness) -> None:
-        for wire in self._wires(harness):
-            wire.there.change(held=True)
-            wire.back.change(held=True)
+        for way in _directions(self._wires(harness)):
+            way.add(Impairment(held=True))
 
     async def verify(self, harness: Harness) -> str:
         """Verify that the proxies forward no traffic for several heartbeat intervals."""
@@ -128,22 +137,16 @@ class Hold:
             raise NotInjected("the network stall did not take effect: the TCP proxies are not set to hold back traffic")
         before = [wire.there.carried for wire in wires]
         await trio.sleep(4 * harness.config.raft.heartbeat_ms / 1000)
-        if [wire.there.carried for wire in wires] != before:
+        if any(wire.there.carried > count for wire, count in zip(wires, before, strict=True)):
             raise NotInjected("traffic is still being forwarded, although the proxies should be holding it back")
         return f"{len(wires)} proxies with {sum(wire.connections for wire in wires)} connections carry nothing"
 
     async def heal(self, harness: Harness) -> None:
-        for wire in self._wires(harness):
-            wire.there.change()
-            wire.back.change()
+        for way in _directions(self._wires(harness)):
+            way.remove(Impairment(held=True))
 
     def _wires(self, harness: Harness) -> list[TcpProxy]:
-        inside = set(self.nodes)
-        return [
-            wire
-            for (source, target), wire in harness.wires.items()
-            if source != OUTSIDE and (source in inside) != (target in inside)
-        ]
+        return _across(harness, self.nodes)
 
 
 @dataclass(slots=True)
@@ -183,6 +186,19 @@ class Reset:
     async def heal(self, harness: Harness) -> None:
         for wire in harness.wires.values():
             wire.hang_up()
+
+
+def _directions(wires: Iterable[TcpProxy]) -> list[Direction]:
+    return [way for wire in wires for way in (wire.there, wire.back)]
+
+
+def _across(harness: Harness, nodes: Collection[str]) -> list[TcpProxy]:
+    """Return the TCP proxies between `nodes` and the other nodes."""
+    return [
+        wire
+        for (source, target), wire in harness.wires.items()
+        if source != OUTSIDE and (source in nodes) != (target in nodes)
+    ]
 
 
 def _between_nodes(harness: Harness) -> list[TcpProxy]:

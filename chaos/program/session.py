@@ -73,6 +73,10 @@ class Session:
         if not self.tap.is_holding:
             await self._wait(self.tap.catch)
 
+    async def catch_within(self, seconds: float) -> None:
+        """Hold back the program's next new order until `tap.release`, if it comes in time."""
+        await self._happens(self.tap.catch, seconds)
+
     async def wait_for_order(self) -> None:
         """Wait until the program sends an order that the exchange accepts. Raises NoMoreOrders."""
         before, newest = self.tap.passed, await self._newest_order()
@@ -194,7 +198,7 @@ async def running(options: ProgramOptions, stage: ScenarioContext, to: Path) -> 
         async def drop_last_cancel(task_status: trio.TaskStatus[None]) -> None:
             task_status.started()
             await tap.catch(cancel=True)
-            async with stage.fault(DropCancel(tap)):
+            async with stage.fault(DropCancel(tap), "drop-cancel"):
                 pass
 
         with process.started(options.command, environ, to / directory.PROGRAM_OUTPUT) as child:

@@ -13,6 +13,7 @@ from chaos.traffic import Stuck
 from node.local.cluster import describe_exit
 
 FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.process`)
+FREQUENT_SNAPSHOTS: Final = {"raft": {"snapshot_entries": 100}}  # so that a node soon needs more space
 _FUSE: Final = frozenset({"fuse"})
 
 
@@ -86,7 +87,7 @@ SCENARIOS = (
         "A node without space for snapshots keeps running; one without space for its log must stop at once.",
         fill_disks,
         needs=_FUSE,
-        overrides={"raft": {"snapshot_entries": 100}},
+        overrides=FREQUENT_SNAPSHOTS,
     ),
     Scenario("S11", "fail a sync", "The leader's fsync fails with EIO; it must stop at once.", fail_syncs, needs=_FUSE),
     Scenario(

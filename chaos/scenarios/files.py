@@ -5,19 +5,42 @@ from __future__ import annotations
 import re
 import tomllib
 from bisect import bisect_left
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from chaos.capabilities import detect
+from chaos.privileges import NEEDS_ROOT
+from chaos.program import session
+from chaos.scenarios.disk import FREQUENT_SNAPSHOTS
+from chaos.scenarios.fault_table import FAULTS
 from chaos.scenarios.scenario import Scenario
-from chaos.scenarios.steps import FAULT_NAMES, FAULTS, NEED_A_PROGRAM, NODES, ON_A_NODE, Step, follow
+from chaos.scenarios.schedule import follow
+from chaos.scenarios.sites import LIGHT_LOAD
+from chaos.scenarios.targets import ROLES, CannotStart, Step, check_overlap
+from chaos.workload import Size
+from node.config import default
+from node.config.loader import config_of, tables_of
+from node.config.schema import RaftConfig
+from node.config.writer import to_toml
 from node.errors import ConfigError
 from node.runtime.text_files import text_of
 
 BYTES_MAX: Final = 16_384
-RANGES: Final = {"at": (0, 86_400), "seconds": (0.1, 600)}
+NODE_COUNTS: Final = (3, 5, 7)
+RANGES: Final = {
+    "max_outage": ("a number of seconds", 0.001, 86_400),
+    "at": ("a number of seconds", 0, 86_400),
+    "seconds": ("a number of seconds", 0.1, 600),
+    "ms": ("a number of milliseconds", 1, 10_000),
+    "percent": ("a number", 1, 99),
+}
+OFFSETS_S: Final = range(60, 43_201)  # less looks like a slow response, and a day would expire the clients' logins
+_TOP_KEYS: Final = ("nodes", "max_outage", "raft", "faults")
+_COMMON_KEYS: Final = ("fault", "at", "overlap")
+_OWN_KEYS: Final = ("node", "seconds", "ms", "offset", "percent", "to")  # only some faults take these
 _EXAMPLE: Final = 'write a line [[faults]] for each fault, and below it a line such as fault = "kill"'
 
 
@@ -45,64 +68,201 @@ def load(path: Path, *, has_program: bool) -> Scenario:
     except ValueError as error:
         raise ConfigError(f"{path}: {error}") from None
     try:
-        steps = _steps(tables, has_program)
+        return _scenario(path, text, tables, has_program)
     except _Wrong as wrong:
         raise ConfigError(f"{path}, line {_line_of(text, wrong.place)}: {wrong}") from None
-    names = ", ".join(step.fault for step in steps)
+
+
+def _scenario(path: Path, text: str, tables: Mapping[str, Any], has_program: bool) -> Scenario:
+    for key in tables:
+        if key not in _TOP_KEYS:
+            raise _Wrong(f"unknown key {key!r}; use nodes, max_outage or [raft], and {_EXAMPLE}", key)
+    count = tables.get("nodes", 3)
+    if type(count) is not int or count not in NODE_COUNTS:
+        raise _Wrong(f"nodes = {count!r}: use one of {', '.join(map(str, NODE_COUNTS))}", "nodes")
+    _check_ranges(tables)
+    steps = _steps(tables, [f"n{number}" for number in range(1, count + 1)], has_program)
+    used = [step.fault for step in steps]
+    raft = _raft(tables.get("raft", {}), has_program)
+    if "fill-disk" in used:
+        raft = {**FREQUENT_SNAPSHOTS["raft"], **raft}
+    _check_machine(steps)
+
+    def place_of(index: int) -> str:
+        return f"{path}, line {_line_of(text, ('faults', index))}"
+
     return Scenario(
         re.sub(r"\W+", "-", path.stem)[:100],
         f"the faults of {path.name}",
-        f"The faults, in order: {names}.",
-        partial(follow, steps),
-        needs=frozenset({"proxy"}),
+        f"The faults, in order: {', '.join(used)}.",
+        partial(follow, steps, place_of=place_of),
+        needs=frozenset({"proxy", *(step.kind.needs for step in steps)}),
+        size=LIGHT_LOAD if count > 3 or "delay" in used else Size(),
+        overrides={"raft": raft},
         words=("run", str(path)),
-        fault_names=FAULT_NAMES,
+        nodes=count,
+        max_outage_s=tables.get("max_outage"),
     )
 
 
-def _steps(tables: Mapping[str, Any], has_program: bool) -> list[Step]:
-    for key in tables:
-        if key != "faults":
-            raise _Wrong(f"unknown key {key!r}; {_EXAMPLE}", key)
+def _check_ranges(table: Mapping[str, Any]) -> None:
+    for key, (what, least, most) in RANGES.items():
+        if key in table and (type(table[key]) not in (int, float) or not least <= table[key] <= most):
+            raise _Wrong(f"{key} = {table[key]!r}: use {what} from {least} to {most:,}", key)
+
+
+def _check_machine(steps: Sequence[Step]) -> None:
+    for index, step in enumerate(steps):
+        why = detect()[step.kind.needs].why
+        if why:
+            problem = why if why == NEEDS_ROOT else f"cannot run on this machine: {why}"
+            raise _Wrong(f"{step.fault} {problem}", "faults", index, "fault")
+
+
+def _raft(own: object, has_program: bool) -> dict[str, int]:
+    """Return the file's `[raft]` keys. With a program, add the longer timeouts of such runs, if they fit those keys."""
+    if not isinstance(own, dict):
+        raise _Wrong(f"raft = {own!r}: write a line [raft], and its keys below it", "raft")
+    for key, value in own.items():
+        if key in _TOP_KEYS:
+            raise _Wrong(f"{key} is not a key of [raft]; move it to the top of the file", "raft", key)
+        if key not in RaftConfig.__struct_fields__:
+            raise _Wrong(f"unknown key {key!r}; [raft] has {', '.join(RaftConfig.__struct_fields__)}", "raft", key)
+        if type(value) is not int:
+            raise _Wrong(f"{key} = {value!r}: use a whole number", "raft", key)
+    if has_program:
+        with suppress(_Wrong):
+            return _checked_raft({**session.TABLES["raft"], **own})
+    return _checked_raft(own) if own else {}
+
+
+def _checked_raft(keys: dict[str, int]) -> dict[str, int]:
+    """Check `[raft]` keys as a node will, in the `cluster.toml` from which the run takes its other settings."""
+    path = default.path()
+    tables = tables_of(path)
+    tables["raft"] = {**tables.get("raft", {}), **keys}
+    try:
+        config_of(path, to_toml(tables), environ={})
+    except ConfigError as error:
+        found = re.search(r"raft\.(\w+) = .*", str(error))
+        if found is None:
+            raise
+        place = ("raft", found[1]) if found[1] in keys else ("raft",)
+        raise _Wrong(found[0], *place) from None
+    return keys
+
+
+def _steps(tables: Mapping[str, Any], names: Sequence[str], has_program: bool) -> list[Step]:
     faults = tables.get("faults")
     if not (faults and isinstance(faults, list) and all(isinstance(one, dict) for one in faults)):
         raise _Wrong(f"there is no list of faults; {_EXAMPLE}", "faults")
     steps: list[Step] = []
     for number, table in enumerate(faults):
         try:
-            steps.append(_step(table, steps[-1].at if steps else 0, has_program))
+            steps.append(_step(table, steps[-1].at if steps else 0, names, has_program))
         except _Wrong as wrong:
             raise _Wrong(str(wrong), "faults", number, *wrong.place) from None
+    _check_overlaps(steps, names, has_program)
     return steps
 
 
-def _step(table: Mapping[str, Any], earliest: float, has_program: bool) -> Step:
-    for key, value in table.items():
-        if key in RANGES:
-            least, most = RANGES[key]
-            if type(value) not in (int, float) or not least <= value <= most:
-                raise _Wrong(f"{key} = {value!r}: use a number of seconds from {least} to {most:,}", key)
-        elif key not in ("fault", "node"):
-            raise _Wrong(f"unknown key {key!r}; use fault, node, at or seconds", key)
-    if "fault" not in table:
-        raise _Wrong(f"the key fault is missing; its values are {', '.join(FAULTS)}")
-    name, at = table["fault"], table.get("at", earliest)
-    if not isinstance(name, str) or name not in FAULTS:
-        raise _Wrong(f"fault = {name!r}: use one of {', '.join(FAULTS)}", "fault")
-    if name in NEED_A_PROGRAM and not has_program:
-        others = ", ".join(one for one in FAULTS if one not in NEED_A_PROGRAM)
-        raise _Wrong(f"{name} hits a program's order; add `-- COMMAND`, or use one of {others}", "fault")
-    if "seconds" in table and FAULTS[name] is None:
-        timed = ", ".join(one for one, seconds in FAULTS.items() if seconds)
-        raise _Wrong(f"{name} has no length; only {timed} take seconds", "seconds")
+def _check_overlaps(steps: Sequence[Step], names: Sequence[str], has_program: bool) -> None:
+    """Reject the overlaps that the file's own times and names show. The run finds the others."""
+    now_s = 0.0
+    started: list[tuple[Step, float]] = []  # each with its end
+    for index, step in enumerate(steps):
+        earlier_ends_s = [] if step.overlap else [end_s for _, end_s in started]
+        now_s = max(now_s, step.at, *earlier_ends_s)
+        started = [(other, end_s) for other, end_s in started if end_s > now_s]
+        try:
+            check_overlap(step, [other for other, _ in started], names, has_program=has_program)
+        except CannotStart as error:
+            raise _Wrong(f"{step.fault} cannot start: {error}", "faults", index) from None
+        has_open_end = step.fault == "delay-reply" and step.seconds is None
+        started.append((step, now_s if has_open_end else now_s + step.length_s))
+
+
+def _step(table: Mapping[str, Any], earliest: float, names: Sequence[str], has_program: bool) -> Step:
+    name = _fault_name(table, has_program)
+    _check_keys(name, table)
+    _check_ranges(table)
+    at = table.get("at", earliest)
     if at < earliest:
         raise _Wrong(f"at = {at}: list the faults in order; use {earliest} or more", "at")
-    if "node" in table and name not in ON_A_NODE:
-        raise _Wrong(f"{name} has no node; only {', '.join(ON_A_NODE)} take one", "node")
-    node = table.get("node", "leader")
-    if node not in NODES:
-        raise _Wrong(f"node = {node!r}: use one of {', '.join(NODES)}", "node")
-    return Step(name, at, table.get("seconds"), node)
+    overlap = table.get("overlap", False)
+    if not isinstance(overlap, bool):
+        raise _Wrong(f"overlap = {overlap!r}: use true or false, without quotes", "overlap")
+    offset = table.get("offset", 0)
+    if "offset" in table and (type(offset) is not int or abs(offset) not in OFFSETS_S):
+        allowed = f"a whole number of seconds from {OFFSETS_S[0]} to {OFFSETS_S[-1]:,}"
+        raise _Wrong(f"offset = {offset!r}: use {allowed}, with a minus to set the clock back", "offset")
+    nodes, to = _targets(name, table, names)
+    return Step(name, at, table.get("seconds"), nodes, to, overlap, table.get("ms", 0), offset, table.get("percent", 0))
+
+
+def _fault_name(table: Mapping[str, Any], has_program: bool) -> str:
+    for key in table:
+        if key in _TOP_KEYS:
+            hint = "use node, or " if key == "nodes" else ""
+            raise _Wrong(f"{key} is not a key of a fault; {hint}move it to the top of the file", key)
+        if key not in (*_COMMON_KEYS, *_OWN_KEYS):
+            raise _Wrong(f"unknown key {key!r}; use one of {', '.join((*_COMMON_KEYS, *_OWN_KEYS))}", key)
+    if "fault" not in table:
+        raise _Wrong(f"the key fault is missing; its values are {', '.join(FAULTS)}")
+    name = table["fault"]
+    if not isinstance(name, str) or name not in FAULTS:
+        raise _Wrong(f"fault = {name!r}: use one of {', '.join(FAULTS)}", "fault")
+    if FAULTS[name].needs_program and not has_program:
+        others = ", ".join(other for other, kind in FAULTS.items() if not kind.needs_program)
+        raise _Wrong(f"{name} hits a program's order; add `-- COMMAND`, or use one of {others}", "fault")
+    if FAULTS[name].needs == "namespaces" and has_program:
+        raise _Wrong(f"{name} puts the nodes on a network that a program cannot reach; use isolate or delay", "fault")
+    return name
+
+
+def _check_keys(name: str, table: Mapping[str, Any]) -> None:
+    for key in _OWN_KEYS:
+        if key == "seconds":
+            takers = [other for other, kind in FAULTS.items() if kind.seconds]
+        else:
+            takers = [other for other, kind in FAULTS.items() if key in kind.keys]
+        if key in table and name not in takers:
+            what = "length" if key == "seconds" else key
+            raise _Wrong(f"{name} has no {what}; {key} is only for {', '.join(takers)}", key)
+        if key not in table and name in takers and key not in ("node", "seconds"):
+            raise _Wrong(f"{name} needs the key {key}. {FAULTS[name].effect}", "fault")
+
+
+def _targets(name: str, table: Mapping[str, Any], names: Sequence[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the nodes that a fault hits, and those of its key `to`."""
+    if name == "kill-all":
+        return tuple(names), ()
+    if name == "transfer":
+        return ("leader",), ()
+    if "node" not in FAULTS[name].keys:
+        return (), ()
+    nodes = _node_list(table, "node", names)
+    to = _node_list(table, "to", names) if "to" in table else ()
+    listed = (*nodes, *to)
+    key = "to" if to else "node"
+    for node in listed:
+        if node != "follower" and listed.count(node) > 1:
+            raise _Wrong(f"{name} names {node} twice", key)
+    most = len(names) - 1 if name in ("isolate", "delay") else len(names)  # these need others on the far side
+    if len(listed) > most:
+        raise _Wrong(f"{name} names {len(listed)} nodes; with nodes = {len(names)}, it takes at most {most}", key)
+    if listed.count("follower") == len(names):
+        raise _Wrong(f"{name} names {len(names)} followers, but there are only {len(names) - 1}", key)
+    return nodes, to
+
+
+def _node_list(table: Mapping[str, Any], key: str, names: Sequence[str]) -> tuple[str, ...]:
+    value = table.get(key, "leader")
+    listed = value if isinstance(value, list) else [value]
+    allowed = (*ROLES, *names)
+    if not listed or any(node not in allowed for node in listed):
+        raise _Wrong(f"{key} = {value!r}: use one of {', '.join(allowed)}, or a list of them", key)
+    return tuple(listed)
 
 
 def _line_of(text: str, place: tuple[str | int, ...]) -> int:

@@ -187,5 +187,6 @@ SCENARIOS = (
         size=FEW_REQUESTS,
         overrides={"tls": {"clients": "plain"}},
         smoke_overrides=SMOKE,
+        own_checks=frozenset({"greedy"}),
     ),
 )

@@ -53,6 +53,7 @@ SCENARIOS = (
         "The leader is cut off from both followers while clients send requests to both sides.",
         isolate_the_leader,
         needs=_NAMESPACES,
+        without_root="qaexchange chaos run examples/chaos/isolated-leader.toml",
     ),
     Scenario(
         "S06",

@@ -147,5 +147,6 @@ SCENARIOS = (
         overload,
         size=FEW_REQUESTS,
         overrides={"tls": {"clients": "plain"}},
+        own_checks=frozenset({"crowds"}),
     ),
 )

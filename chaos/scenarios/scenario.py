@@ -30,7 +30,10 @@ class Scenario:
     words: Sequence[str] = ()
     smoke_overrides: Mapping[str, Any] = field(default_factory=dict)
     prepare: Callable[[ClusterConfig], None] | None = None  # writes files that the nodes need at their first start
-    fault_names: Mapping[str, str] = field(default_factory=dict)  # the user's name for a fault, by its recorded name
+    nodes: int = 3
+    max_outage_s: float | None = None  # a longer outage fails the run
+    own_checks: frozenset[str] = frozenset()  # the checkers for which only its script provides the evidence
+    without_root: str = ""  # what to run instead, if it is skipped for lack of root
 
     def tables(self, *, smoke: bool) -> dict[str, Any]:
         """Return the `cluster.toml` settings for this scenario, including those for a short (smoke) run if it is
@@ -60,6 +63,7 @@ def together(*scenarios: Scenario) -> Scenario:
         smoke_overrides=_merged(scenario.smoke_overrides for scenario in scenarios),
         words=("run", *(scenario.id for scenario in scenarios)),
         prepare=scenarios[0].prepare,
+        own_checks=frozenset().union(*(scenario.own_checks for scenario in scenarios)),
     )
 
 

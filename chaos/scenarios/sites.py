@@ -14,11 +14,12 @@ from chaos.traffic import Stuck
 from chaos.workload import Size
 
 ROUND_TRIP_S: Final = 0.15
+LIGHT_LOAD: Final = Size(pause_s=0.1)  # the proxies share a process with the clients, and must keep time
 
 
 async def lose_each_site(stage: ScenarioContext) -> None:
     leader, near, far = await stage.nodes()
-    async with stage.fault(Distance(far, ROUND_TRIP_S)):
+    async with stage.fault(Distance([far], ROUND_TRIP_S)):
         for node in (near, leader, far):
             await must_see(stage, HEALTHY)
             installs = _installs(stage, node)
@@ -45,7 +46,7 @@ SCENARIOS = (
         "a snapshot.",
         lose_each_site,
         needs=frozenset({"proxy"}),
-        size=Size(pause_s=0.1),  # the proxies share a process with the clients, and must keep time
+        size=LIGHT_LOAD,
         overrides=SHORT_LOGS,
     ),
 )

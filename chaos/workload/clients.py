@@ -84,6 +84,17 @@ class Size:
             return cls(operations=-(-commands // cls.traders), pause_s=0.0)
         return cls(operations=-(-commands // (100 * cls.traders)), batch=100, pause_s=0.0)
 
+    def drivers(self, *, has_fix: bool) -> list[DriverKind]:
+        """Return each trader's way to connect."""
+        ways: list[DriverKind] = [
+            "our socket" if self.batch > 1 else _WAYS[number % len(_WAYS)] for number in range(self.traders)
+        ]
+        if has_fix and self.batch == 1 and self.traders >= len(_WAYS):
+            ways.append("fix socket")
+        if self.packed:
+            ways.append("packed socket")
+        return ways
+
 
 @dataclass
 class _Client:
@@ -239,14 +250,7 @@ class Workload:
         market = await _market(users[0])
         if len(users) == 1:
             await self._quote(await self._user(f"chaos-{run}-1"), market)
-        ways: list[DriverKind] = [
-            "our socket" if size.batch > 1 else _WAYS[number % len(_WAYS)] for number in range(size.traders)
-        ]
-        if self._fix and size.batch == 1 and size.traders >= len(_WAYS):
-            ways.append("fix socket")
-        if size.packed:
-            ways.append("packed socket")
-        for number, way in enumerate(ways):
+        for number, way in enumerate(size.drivers(has_fix=bool(self._fix))):
             name = f"trader {number} ({way})"
             user = users[number % len(users)]
             account_id = await self._account(user, name, FUNDS)
