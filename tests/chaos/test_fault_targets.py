@@ -2,7 +2,7 @@
 
 import random
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -11,7 +11,8 @@ from chaos.capabilities import Capability, why_unavailable
 from chaos.disk import mount
 from chaos.faults.orders import InsteadOfReply
 from chaos.report import Outages
-from chaos.scenarios import steps
+from chaos.scenarios.injectors import fault_of
+from chaos.scenarios.targets import Step, with_names
 from node.cli import cluster, main
 from node.config import default
 from node.local import fault_socket
@@ -21,14 +22,13 @@ TARGETS = [("leader", {"n2"}), ("follower", {"n1", "n3"}), ("n2", {"n2"}), ("n3"
 
 @pytest.mark.parametrize("name", ["kill", "pause", "isolate"])
 @pytest.mark.parametrize(("node", "allowed"), TARGETS)
-async def test_a_step_hits_its_node_and_only_the_leaders_death_drops_a_reply(name, node, allowed):
-    stage = AsyncMock(rng=random.Random(1))
-    stage.rig.leader.return_value = "n2"
-    stage.rig.config.nodes = [SimpleNamespace(name=f"n{number}") for number in (1, 2, 3)]
-    faults = [await steps._fault(steps.Step(name, node=node), stage) for _ in range(20)]
+def test_a_step_hits_its_node_and_only_the_leaders_death_drops_a_reply(name, node, allowed):
+    rng = random.Random(1)
+    steps = [with_names(Step(name, nodes=(node,)), "n2", [], ["n1", "n2", "n3"], rng) for _ in range(20)]
+    faults = [fault_of(step, "n2", MagicMock(), can_commit=True) for step in steps]
     assert {fault.target for fault in faults} == allowed
     assert {isinstance(fault, InsteadOfReply) for fault in faults} == {name == "kill" and allowed == {"n2"}}
-    assert steps.FAULT_NAMES[faults[0].name] == name
+    assert faults[0].name == {"kill": "SIGKILL", "pause": "SIGSTOP", "isolate": "held connections"}[name]
 
 
 @pytest.mark.parametrize(

@@ -237,7 +237,8 @@ def test_an_outage_under_overload_has_its_own_row_and_a_missed_goal_is_marked(tm
     assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) |  | S02 |" in table
     slow = "1.20 (0.5, 0.3) MISSED | "
     assert f"| SIGKILL (under overload) | 1 | {slow} | S26 |" in table
-    assert "goal 1.0 missed" in report.page()
+    assert "goal 0.5 missed" in report.page()
+    assert "stretch goal" not in report.page() and "<th>p99" not in report.page()
 
 
 def test_table_says_which_build_the_nodes_ran(tmp_path: Path) -> None:

@@ -11,19 +11,25 @@ import pytest
 
 from chaos import campaign
 from chaos import run as running
+from chaos.capabilities import Capability, detect
+from chaos.privileges import NEEDS_ROOT
 from chaos.scenarios import files
-from chaos.scenarios.steps import Step
+from chaos.scenarios.fault_table import FAULTS
+from chaos.scenarios.targets import Step
 from node.cli import main
 from node.errors import ConfigError
 
+ROOT = Path(__file__).parents[2]
+MANUAL = (ROOT / "docs/chaos.md").read_text("utf-8")
 KILL = '# mine\n[[faults]]\nfault = "kill"\nat = 5\n\n[[faults]]\n'
+PAUSE = KILL + 'fault = "pause"\n'
 
 
 @pytest.mark.parametrize(
     ("text", "words"),
     [
         (KILL + 'fault = "kil"', "line 7: fault = 'kil': use one of drop-request, "),
-        (KILL + 'fault = "pause"\nsecond = 3', "line 8: unknown key 'second'; use fault, node, at or seconds"),
+        (KILL + 'fault = "pause"\nsecond = 3', "line 8: unknown key 'second'; use one of fault, at, overlap, node, "),
         (KILL + 'fault = "pause"\nnode = "n4"', "line 8: node = 'n4': use one of leader, follower, n1, n2, n3"),
         (KILL + 'fault = "lose-majority"\nnode = "n1"', "line 8: lose-majority has no node"),
         (KILL + 'fault = "pause"\nseconds = "3s"', "line 8: seconds = '3s': use a number of seconds from 0.1 to 600"),
@@ -60,12 +66,86 @@ def test_a_long_file_is_parsed_only_a_few_times_to_find_the_line(text, line, tmp
     assert loads.call_count < 30
 
 
-def test_the_guides_file_is_read_with_a_byte_order_mark_and_crlf(tmp_path: Path) -> None:
-    (text,) = re.findall(r"```toml\n(.*?)```", (Path(__file__).parents[2] / "docs/chaos.md").read_text("utf-8"), re.S)
-    (tmp_path / "my [own].toml").write_text(text, "utf-8-sig", newline="\r\n")
-    scenario = files.load(tmp_path / "my [own].toml", has_program=True)
-    assert scenario.script.args == ([Step("drop-reply", 0), Step("isolate", 10, 5), Step("kill", 20, node="follower")],)
-    assert scenario.id == "my-own-"
+@pytest.fixture
+def load(tmp_path, monkeypatch):
+    """Return a function that saves and loads a file, for a user who is not root."""
+    found = {name: Capability(name, NEEDS_ROOT if name in ("fuse", "namespaces") else "") for name in detect()}
+    monkeypatch.setattr(files, "detect", lambda: found)
+
+    def load(text, has_program=False):
+        (tmp_path / "my [own].toml").write_text(text, "utf-8-sig", newline="\r\n")
+        return files.load(tmp_path / "my [own].toml", has_program=has_program)
+
+    return load
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("nodes = 4\n" + KILL, "line 1: nodes = 4: use one of 3, 5, 7"),
+        ("max_outage = true\n" + KILL, "line 1: max_outage = True: use a number of seconds"),
+        (KILL + "max_outage = 3", "line 7: max_outage is not a key of a fault; move it to the top"),
+        (PAUSE + "[raft]\nnodes = 5", "line 9: nodes is not a key of [raft]; move it to the top"),
+        (PAUSE + "[raft]\nheartbeat = 5", "line 9: unknown key 'heartbeat'; [raft] has heartbeat_ms, "),
+        (PAUSE + "[raft]\nheartbeat_ms = 1.5", "line 9: heartbeat_ms = 1.5: use a whole number"),
+        (PAUSE + "[raft]\nheartbeat_ms = 1", "line 9: raft.heartbeat_ms = 1: must be >= 5"),
+        (PAUSE + "[raft]\nelection_min_ms = 5000", "line 8: raft.election_max_ms = "),
+        (PAUSE + 'overlap = "yes"', "line 8: overlap = 'yes': use true or false"),
+        (PAUSE + "ms = 5", "line 8: pause has no ms; ms is only for delay, slow-disk"),
+        (PAUSE + "node = []", "line 8: node = []: use one of"),
+        (PAUSE + 'node = [["n1"]]', "line 8: node = [['n1']]: use one of"),
+        (PAUSE + 'node = ["n1", "n1"]', "line 8: pause names n1 twice"),
+        (KILL + 'fault = "isolate"\nnode = ["n1", "n2", "n3"]', "line 8: isolate names 3 nodes; with nodes = 3, it"),
+        (KILL + 'fault = "delay"', "line 7: delay needs the key ms"),
+        (KILL + 'fault = "clock"\noffset = -59', "line 8: offset = -59: use a whole number of seconds from 60"),
+        (KILL + 'fault = "transfer"\nseconds = 1', "line 8: transfer has no length"),
+        (KILL + 'fault = "kill-all"\noverlap = true', "line 6: kill-all cannot start: kill is still active on leader"),
+        (KILL + 'fault = "power-loss"', "line 7: power-loss needs root"),
+        (KILL + 'fault = "one-way"\nto = "n1"', "line 7: one-way puts the nodes on a network that a program cannot"),
+        (KILL + 'fault = "clock"\noffset = 60\nnode = ["n1", "n2"]', "a majority of the clocks must stay right"),
+        (
+            'faults = [{fault = "delay-reply", seconds = 5},\n{fault = "silence", overlap = true}]',
+            "line 2: silence cannot start: delay-reply is still active",
+        ),
+    ],
+)
+def test_a_wrong_experiment_names_the_line_and_what_is_allowed(text, words, load) -> None:
+    with pytest.raises(ConfigError, match=re.escape(words)):
+        load(text, has_program=True)
+
+
+def test_the_guides_files_are_read_with_a_byte_order_mark_and_crlf(load) -> None:
+    for_cluster, for_program = re.findall(r"```toml\n(.*?)```", MANUAL, re.S)
+    scenario = load(for_program, has_program=True)
+    steps = [Step("drop-reply", 0), Step("isolate", 10, 5, ("leader",)), Step("kill", 20, nodes=("follower",))]
+    assert scenario.script.args == (steps,)
+    assert (scenario.id, scenario.nodes, scenario.max_outage_s, scenario.needs) == ("my-own-", 3, None, {"proxy"})
+    scenario = load(for_cluster)
+    assert (scenario.nodes, scenario.max_outage_s, scenario.needs) == (5, 3, {"proxy", "failpoints"})
+    assert scenario.overrides == {"raft": {"election_min_ms": 600, "election_max_ms": 1200}}
+
+
+def test_with_a_program_the_files_raft_keys_win(load) -> None:
+    raft = load(PAUSE + "[raft]\nelection_min_ms = 600", has_program=True).overrides["raft"]
+    assert (raft["election_min_ms"], raft["election_max_ms"]) == (600, 2_000)
+    short = load(PAUSE + "[raft]\nelection_min_ms = 300\nelection_max_ms = 600", has_program=True)
+    assert short.overrides["raft"] == {"election_min_ms": 300, "election_max_ms": 600}
+
+
+def test_only_one_example_needs_root(load) -> None:
+    examples = {path.stem: path.read_text("utf-8") for path in ROOT.glob("examples/chaos/*.toml")}
+    with pytest.raises(ConfigError, match="needs root"):
+        load(examples.pop("power-loss"))
+    assert len([load(text) for text in examples.values()]) == 3
+
+
+def test_the_manual_has_the_table_of_faults() -> None:
+    needs = {"fuse": "root", "namespaces": "root", "clocks": "a C compiler"}
+    for name, kind in FAULTS.items():
+        cells = [f"`{name}`", kind.effect, str(kind.seconds or "").removesuffix(".0")]
+        if not kind.needs_program:
+            cells += [", ".join(f"`{key}`" for key in kind.keys), needs.get(kind.needs, "")]
+        assert f"| {' | '.join(cells)} |\n".replace("  ", " ") in MANUAL
 
 
 @pytest.mark.parametrize(
