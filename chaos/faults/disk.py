@@ -17,10 +17,12 @@ from chaos.disk.mount import MountedDisk
 from chaos.faults import NotInjected
 from chaos.harness import Harness
 from node.local.cluster import describe_exit
+from node.observability.cluster_status import StatusPoller
 from storage.record import written_bytes
 
 EVIDENCE_TIMEOUT_S: Final = 20.0  # time for a node to touch its disk; a leader does for every command
 BUSY_DISK_S: Final = 0.4  # sync latency just before a power loss
+EXIT_S: Final = 0.2  # from a fatal error until a node no longer answers
 
 
 @dataclass(slots=True)
@@ -99,7 +101,8 @@ class FailingSyncs:
 
     async def heal(self, harness: Harness) -> None:
         await _ended(harness, self.target)
-        await _repair(harness, self.target, sync_fails=False)
+        await trio.to_thread.run_sync(partial(_disk(harness, self.target).change, sync_fails=False))
+        _restart(harness, self.target)
 
 
 @dataclass(slots=True)
@@ -146,7 +149,9 @@ class FullDisk:
     async def heal(self, harness: Harness) -> None:
         if self.copy_on_write:
             await _ended(harness, self.target)
-        await _repair(harness, self.target, full=False, copy_on_write=False)
+        await trio.to_thread.run_sync(partial(_disk(harness, self.target).change, full=False, copy_on_write=False))
+        await _answers_or_ends(harness, self.target)
+        _restart(harness, self.target)
 
 
 @dataclass(slots=True)
@@ -222,9 +227,19 @@ async def _ended(harness: Harness, node: str) -> None:
             await trio.sleep(0.02)
 
 
-async def _repair(harness: Harness, node: str, **behaviour: bool) -> None:
-    """Remove a disk fault, and restart the node if it has stopped by itself."""
-    await trio.to_thread.run_sync(partial(_disk(harness, node).change, **behaviour))
+async def _answers_or_ends(harness: Harness, node: str) -> None:
+    """Wait until it is clear whether a node has survived its full disk. It may be about to exit."""
+    await trio.sleep(EXIT_S)
+    async with StatusPoller(harness.config) as poller:
+        with trio.move_on_after(EVIDENCE_TIMEOUT_S):
+            while harness.cluster.is_running(node):
+                if (await poller.ask(harness.config.node(node))).view is not None:
+                    return
+                await trio.sleep(0.05)
+
+
+def _restart(harness: Harness, node: str) -> None:
+    """Start a node again if its disk's fault has made it exit."""
     if not harness.cluster.is_running(node) and node not in harness.kept_down:
         harness.cluster.start(node)
 

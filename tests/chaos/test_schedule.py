@@ -277,15 +277,29 @@ async def test_in_a_proxy_delays_add_up_and_any_hold_holds(seed):
                 assert way.held == is_held
 
 
-async def test_a_healed_disk_does_not_restart_a_node_that_another_fault_has_killed():
-    harness = Harness(Mock(is_running=lambda _: False), disks={"n1": Mock()})
+@pytest.fixture
+def silent_node(monkeypatch):
+    """Return a harness whose node n1 answers no status request."""
+    poller = AsyncMock()
+    poller.__aenter__.return_value.ask.return_value.view = None
+    monkeypatch.setattr("chaos.faults.disk.StatusPoller", lambda _: poller)
+    return Harness(Mock(is_running=lambda _: False), disks={"n1": Mock()})
+
+
+async def test_a_healed_disk_does_not_restart_a_node_that_another_fault_has_killed(silent_node, autojump_clock):
     full, kill = FullDisk("n1"), Kill("n1")
-    await full.inject(harness)
-    await kill.inject(harness)
-    await full.heal(harness)
-    harness.cluster.start.assert_not_called()
-    await kill.heal(harness)
-    harness.cluster.start.assert_called_once_with("n1")
+    await full.inject(silent_node)
+    await kill.inject(silent_node)
+    await full.heal(silent_node)
+    silent_node.cluster.start.assert_not_called()
+    await kill.heal(silent_node)
+    silent_node.cluster.start.assert_called_once_with("n1")
+
+
+async def test_a_node_is_restarted_if_its_full_disk_ends_it_just_after_the_healing(silent_node):
+    silent_node.cluster.is_running = Mock(side_effect=[True, True, False, False])
+    await FullDisk("n1").heal(silent_node)
+    silent_node.cluster.start.assert_called_once_with("n1")
 
 
 @pytest.mark.integration
