@@ -248,8 +248,8 @@ def _node_with_role(config: ClusterConfig, role: str) -> str:
     from node.observability.cluster_status import explain
 
     overview = cluster.fetch_overview(config)
-    if overview.leader is not None:
-        leader = overview.leader.node
+    leader = overview.busy_leader if overview.leader is None else overview.leader.node
+    if leader is not None:
         if role == "leader":
             return leader
         for view in overview.views:

@@ -266,7 +266,7 @@ class Report:
             median, _, maximum = kind.words()  # a few outages have no 99th percentile
             times = [median, maximum]
             if len(kind.seconds) == 1:
-                times = [_with_goal(kind.strictest), ""]
+                times = [_with_goal(msgspec.structs.replace(kind.strictest, aim=None)), ""]
             cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
         for one in self.runs:
@@ -319,7 +319,8 @@ def _with_goal(figure: Figure) -> str:
     if figure.gate is None:
         return f"{figure.value:.2f}"
     missed = " MISSED" if grade(figure) == "over" else ""
-    return f"{figure.value:.2f} ({number(figure.gate)}, {number(figure.aim)}){missed}"
+    goals = ", ".join(number(goal) for goal in (figure.gate, figure.aim) if goal is not None)
+    return f"{figure.value:.2f} ({goals}){missed}"
 
 
 def _show(path: Path, beside: Path) -> RunView:

@@ -199,7 +199,7 @@ def _add_outage(span: FaultSpan, others: Sequence[FaultSpan], meter: OutageMeter
         span.outage_text = "not measured, because the test clients were not trading"
         return
     span.outage_text = span.outage.text
-    overlapping = dict.fromkeys(other.name for other in others if other.from_s < span.to_s)
+    overlapping = dict.fromkeys(other.name for other in others if other.from_s < span.to_s and not other.failure)
     if overlapping:
         span.outage_text += f" (overlaps {', '.join(overlapping)})"
 

@@ -16,7 +16,8 @@ import trio
 from chaos.context import ScenarioContext
 from chaos.faults import Fault, NotInjected
 from chaos.harness import Harness, NoLeader
-from chaos.history import Majority
+from chaos.history import THE_PROGRAM, Majority
+from chaos.history import Fault as FaultRecord
 from chaos.program.session import NoMoreOrders
 from chaos.scenarios.injectors import fault_of
 from chaos.scenarios.targets import CannotStart, Step, check_overlap, has_majority, with_names
@@ -59,8 +60,7 @@ class _Schedule:
                 except NoMoreOrders as error:
                     self._ending = error
                 except CannotStart as error:
-                    self._ending = NotInjected(f"{self._place_of(index)}: {step.fault} cannot start: {error}")
-                    self._heal_now.set()
+                    self._give_up(step, self._place_of(index), str(error))
             await self._recover()
         if self._ending is not None:
             raise self._ending  # outside the nursery, which would wrap it in a group
@@ -72,6 +72,13 @@ class _Schedule:
             self._has_majority = exists
             history = self._stage.traffic.history
             history.write(Majority(history.now(), exists))
+
+    def _give_up(self, step: Step, place: str, reason: str) -> None:
+        history = self._stage.traffic.history
+        target = ", ".join(step.nodes) or THE_PROGRAM
+        history.write(FaultRecord(history.now(), step.fault, target, "failed", reason, step.fault))
+        self._ending = NotInjected(f"{place}: {step.fault} cannot start: {reason}")
+        self._heal_now.set()
 
     async def _recover(self) -> None:
         while self.active:

@@ -52,6 +52,14 @@ def test_inject_chooses_its_node(line, status, words, monkeypatch, capsys):
     assert words in "".join(capsys.readouterr())
 
 
+def test_inject_hits_a_leader_that_is_too_slow_to_answer(monkeypatch, capsys):
+    overview = SimpleNamespace(leader=None, busy_leader="n2", views=[])
+    monkeypatch.setattr(cluster, "fetch_overview", lambda config: overview)
+    monkeypatch.setattr(fault_socket, "ask", lambda data_dir, request: f"{request.fault} {request.node}")
+    assert main(["chaos", "inject", "kill", "--config", str(default.path())]) == 0
+    assert capsys.readouterr().out == "kill n2\n"
+
+
 @pytest.mark.parametrize("module", [network, mount])
 def test_the_need_for_root_comes_before_any_missing_tool(module, monkeypatch):
     monkeypatch.setattr(module, "is_privileged", lambda: False)

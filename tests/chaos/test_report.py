@@ -219,7 +219,7 @@ def test_table_shows_results_with_their_goals(tmp_path: Path) -> None:
     a_run(tmp_path / "S02-7", said())
     table = Report.of(tmp_path).table()
     assert "| S02 | 7 | kill the leader | passed | 1,170 | 1 | 0 | 0.31 s |" in table
-    assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) |  |" in table
+    assert "| SIGKILL | 1 | 0.31 (0.5) |  |" in table
 
 
 def test_an_outage_under_overload_has_its_own_row_and_a_missed_goal_is_marked(tmp_path: Path) -> None:
@@ -234,8 +234,8 @@ def test_an_outage_under_overload_has_its_own_row_and_a_missed_goal_is_marked(tm
         history.write(flood)
     report = Report.of(tmp_path)
     table = report.table()
-    assert "| SIGKILL | 1 | 0.31 (0.5, 0.3) |  | S02 |" in table
-    slow = "1.20 (0.5, 0.3) MISSED | "
+    assert "| SIGKILL | 1 | 0.31 (0.5) |  | S02 |" in table
+    slow = "1.20 (0.5) MISSED | "
     assert f"| SIGKILL (under overload) | 1 | {slow} | S26 |" in table
     assert "goal 0.5 missed" in report.page()
     assert "stretch goal" not in report.page() and "<th>p99" not in report.page()

@@ -207,6 +207,7 @@ async def test_a_fault_that_cannot_start_ends_the_run_on_a_healed_cluster(first,
         await scenario.script(cluster)
     assert cluster.times() == [(0, 7)]
     assert cluster.recoveries == [7]
+    assert [record.label for record in cluster.faults("failed")] == [second["fault"]], "it makes the verdict invalid"
 
 
 async def test_a_missing_leader_blames_the_exchange_only_if_no_fault_is_active(load, autojump_clock):
