@@ -18,7 +18,7 @@ import trio
 from api.http.leader_proxy import connect, tunnel
 from node.config.loader import ClusterConfig, NodeConfig
 from node.local.classroom import loopback_alias
-from node.observability.cluster_status import Overview, PollResult, StatusPoller
+from node.observability.cluster_status import NodeView, Overview, PollResult, StatusPoller
 from node.security import client_tls
 
 log = logging.getLogger(__name__)
@@ -26,6 +26,7 @@ log = logging.getLogger(__name__)
 LOOPBACK: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 1_000
 POLL_S: Final = 0.5
+WAIT_S: Final = 2.0  # a node reports a new leader at once, and otherwise answers after this long
 ELECTION_S: Final = 5.0  # time that a connection waits for a responsive node
 NEW_LEADER_S: Final = 2.0  # after a leader is lost, connections wait this long for the next
 
@@ -82,13 +83,24 @@ class LocalLeaderProxy:
         while True:
             result = self._results[node.name] = await poller.ask(node)
             self._choose_target()
+            if result.view is None:
+                await trio.sleep(POLL_S)
+            else:
+                await self._wait_for_change(poller, node, result.view)
+
+    async def _wait_for_change(self, poller: StatusPoller, node: NodeConfig, view: NodeView) -> None:
+        """Return once a node's term or leader differs from `view`. Asking for those is cheaper than for its status."""
+        known_term = view.term if view.leader is not None else max(view.term - 1, 0)
+        while True:
             next_poll = trio.current_time() + POLL_S
-            view = result.view
-            if view is not None:
-                known_term = view.term if view.leader is not None else max(view.term - 1, 0)
-                if await poller.wait_for_leader(node, known_term, POLL_S):
-                    continue
+            is_settled = view.leader is not None and self._target is not None
+            known = await poller.wait_for_leader(node, known_term, WAIT_S if is_settled else POLL_S)
+            if known is not None and known.leader is not None and known.term > known_term:
+                return
             await trio.sleep_until(next_poll)
+            if not is_settled or known is None or (known.term, known.leader) != (view.term, view.leader):
+                return
+            self._choose_target()  # a failed connection may have cleared it
 
     def _choose_target(self) -> None:
         """Choose the node to forward to. When a leader is found, close the connections to other nodes."""

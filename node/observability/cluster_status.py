@@ -312,7 +312,7 @@ class StatusPoller:
         # Connect to each node directly, ignoring proxy settings.
         limits = httpx.Limits(max_keepalive_connections=2 * len(config.nodes))
         pool = ConnectionPool(client_tls.trust(config), limits=limits)
-        self._client = httpx.AsyncClient(timeout=timeout_s, trust_env=False, transport=pool)
+        self._client = httpx.AsyncClient(timeout=None, trust_env=False, transport=pool)  # noqa: S113 (`_get` has one)
 
     async def __aenter__(self) -> StatusPoller:
         return self
@@ -345,19 +345,18 @@ class StatusPoller:
         status, _, problem = await self._get(node, "/readyz")
         return not problem and status == 200
 
-    async def wait_for_leader(self, node: NodeConfig, after_term: int, wait_s: float) -> bool:
-        """Return True as soon as a node knows a leader of a newer term. Return False after `wait_s`, or sooner if the
-        node does not wait.
+    async def wait_for_leader(self, node: NodeConfig, after_term: int, wait_s: float) -> Leader | None:
+        """Return the leader that a node knows: as soon as it has a newer term, or after `wait_s`, or sooner if the
+        node does not wait. Return None if it does not answer.
         """
         path = f"/api/cluster/leader?after_term={after_term}&wait_ms={round(wait_s * 1000)}"
-        _, body, _ = await self._get(node, path)
+        _, body, _ = await self._get(node, path, wait_s)
         try:
-            answer = msgspec.json.decode(body, type=_LeaderResponse).data
+            return msgspec.json.decode(body, type=_LeaderResponse).data
         except msgspec.DecodeError:
-            return False
-        return answer.leader is not None and answer.term > after_term
+            return None
 
-    async def _get(self, node: NodeConfig, path: str) -> tuple[int, bytes, str]:
+    async def _get(self, node: NodeConfig, path: str, wait_s: float = 0) -> tuple[int, bytes, str]:
         """Return (status, body, error text) for a GET request, with limits on total time and response size."""
         import httpx
         import trio
@@ -365,7 +364,7 @@ class StatusPoller:
         from qaexchange.rest import tls_problem
 
         problem = f"{_NO_ANSWER} {self._timeout_s:g} s"
-        with trio.move_on_after(self._timeout_s):
+        with trio.move_on_after(self._timeout_s + wait_s):
             try:
                 async with self._client.stream("GET", f"{node.api_url}{path}") as response:
                     body = bytearray()
@@ -376,8 +375,6 @@ class StatusPoller:
                     return response.status_code, bytes(body), ""
             except httpx.ConnectError as error:
                 problem = tls_problem(error) or _connect_problem(error)
-            except httpx.TimeoutException:
-                pass
             except httpx.HTTPError as error:
                 problem = f"{type(error).__name__}: {error}"
         return 0, b"", problem
