@@ -64,7 +64,7 @@ class MarketPart:
             log_clock,
             self.is_bootstrapped,
             lambda: state.candles.due_ns,
-            lambda: state.quotes.due_ns,
+            lambda: self.generator.tick_due_ns(state.quotes.due_ns),
             replica.pulse,
         )
         self.rollover = Rollover(

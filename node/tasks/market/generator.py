@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from math import inf
 from typing import Final, Protocol
 
 import trio
@@ -63,6 +64,7 @@ from node.tasks.market.contest_work import finish_due_work
 log = logging.getLogger("node.tasks.generator")  # operators filter logs by this name
 
 STEP_S: Final = STEP_NS / 1e9
+TICK_WAIT_NS: Final = STEP_NS // 5  # a postponed tick may wait this long for a step
 HISTORIES_PER_STEP: Final = 3  # contracts whose earlier days are imported between two snapshots
 ENTRY_SNAPSHOTS: Final = 100  # a step with more continues in another entry
 SLICE_S: Final = 0.005  # of work on a history, and of the pause after it
@@ -147,17 +149,26 @@ class MarketGenerator:
         self._overruled = ""  # id of a `qaexchange up` run that found the generator already started by an administrator
         self._rolled: object = None  # the listing whose main contracts have been checked
         self._logged = ""  # the last rejection
+        self._step_at = inf  # when the running or next step is due, on trio's clock
 
     async def run(self) -> None:
         """Submit simulated quotes and trades whenever this node is the leader, until cancelled."""
         due = next_tick(STEP_S) - STEP_S
         while True:
             due = max(due + STEP_S, trio.current_time() + STEP_S / 10)  # never catch up in a burst
+            self._step_at = due
             await trio.sleep_until(due)
             try:
                 await self.step()
             except ConsensusError as error:
                 log.debug("could not submit the generated market's commands", extra=fields(why=error))
+
+    def tick_due_ns(self, due_ns: int) -> int:
+        """Return when a postponed tick needs a log entry of its own. A step that follows soon records it too."""
+        if not due_ns or not self._machine.generator.running:
+            return due_ns
+        step_ns = self._clock.wall_ns() + (self._step_at - trio.current_time()) * 1e9
+        return due_ns + TICK_WAIT_NS if step_ns < due_ns + TICK_WAIT_NS else due_ns
 
     async def step(self) -> None:
         """Submit the simulated market's commands that are due now, if this node is the leader. Raises
