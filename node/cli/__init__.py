@@ -23,6 +23,10 @@ from node.native import loader as native_loader
 from node.runtime.plain_text import make_streams_tolerant, plain
 
 LINUX_ONLY: Final = frozenset(("chaos", "compile", "doctor", "reject-command", "service"))  # except `chaos inject`
+# These only call a running exchange, so loading the compiled state machine would waste a tenth of their time.
+_CLIENT_COMMANDS: Final = frozenset(
+    ("--version", "account", "key", "limits", "login", "logout", "order", "session", "status", "watch", "whoami")
+)
 STATUS_TIMEOUT_S: Final = 1.0
 GC_THRESHOLD: Final = (
     50_000  # allocations between collections; startup allocates about 100,000 objects and little garbage
@@ -33,7 +37,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command and return its exit status. `arguments` excludes the program name and defaults to argv."""
     words = sys.argv[1:] if arguments is None else list(arguments)
     gc.set_threshold(GC_THRESHOLD)
-    if not _plants_a_bug(words):
+    if _needs_compiled_code(words):
         native_loader.use()
     # Block httpx's optional CLI module, which would import click, pygments and rich.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
@@ -59,6 +63,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
             raise
         print(f"qaexchange: {plain(str(expected))}", file=sys.stderr)  # noqa: T201
         return expected.exit_status
+
+
+def _needs_compiled_code(words: Sequence[str]) -> bool:
+    return bool(words) and words[0] not in _CLIENT_COMMANDS and not _plants_a_bug(words)
 
 
 def _plants_a_bug(words: Sequence[str]) -> bool:

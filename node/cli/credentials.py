@@ -27,10 +27,10 @@ import typer
 from node.cli.cluster import RequestFailed, fetch_overview
 from node.cli.saved_logins import state_dir
 from node.config.loader import ClusterConfig, find_config, load_config
+from node.config.schema import ADMIN_USERNAME
 from node.errors import ConfigError, SecretsError
 from node.observability.cluster_status import explain
 from node.security import client_tls, private_files
-from node.security.secrets import ADMIN_USERNAME
 from qaexchange import (
     ClientError,
     ServerError,

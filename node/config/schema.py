@@ -20,6 +20,7 @@ from qaexchange.bodies.wrappable import Wrappable
 
 CONTRACTS_MAX: Final = 200  # maximum number of [[contracts]] tables
 SECRETS_DIR: Final = "secrets"
+ADMIN_USERNAME: Final = "admin"  # the administrator of a new cluster
 TLS_DIR: Final = "tls"  # inside SECRETS_DIR
 AUTHORITY: Final = "ca"  # base name of the CA's files in TLS_DIR, so no node may use it
 LogLevel = Literal["DEBUG", "INFO", "WARNING", "ERROR"]

@@ -25,11 +25,11 @@ import msgspec
 
 from api.identity.tokens import KEY_BYTES_MIN, KEYS_MAX
 from node.config.loader import ClusterConfig
+from node.config.schema import ADMIN_USERNAME as ADMIN_USERNAME
 from node.errors import SecretsError
 from node.runtime import entropy, json_files
 from node.security import private_files, sealing
 
-ADMIN_USERNAME: Final = "admin"
 _BCRYPT: Final = re.compile(r"\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}")
 
 T = TypeVar("T", bound=msgspec.Struct)

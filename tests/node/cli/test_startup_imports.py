@@ -49,3 +49,8 @@ def test_status_does_not_import_server_packages() -> None:
 
 def test_status_does_not_import_the_state_machine() -> None:
     assert "node" in loaded("import node.cli.operations.status\nassert 'node.exchange.state' not in sys.modules")
+
+
+def test_order_commands_do_not_import_the_state_machine() -> None:
+    found = loaded("import node.cli.trading.order\nassert 'node.exchange.state' not in sys.modules")
+    assert found & {"jwt", "bcrypt", "pysyncobj", *HISTORY, *HTTP_SERVER} == set()
