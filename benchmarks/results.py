@@ -151,6 +151,9 @@ class Results:
             rows.append((capital(figure.name), self._with_range("headline", figure), claim))
         head = "", "measured", "[qaexchange-rs claims](#beside-qaexchange-rs)"
         yield from section("Throughput and latency", rows, head, _HEADLINE)
+        if cost := self.figure("headline", "batches of 100: CPU per request, matching thread"):
+            rate = float(f"{1e6 / cost.value:.2g}")
+            yield _OWN_CORE.format(cost=self._with_range("headline", cost), rate=number(rate))
         if report.timelines:
             yield f"![Orders per second over time]({CHART})"
         notes = {figure.name: repeats.notes(self.runs["headline"], figure) for figure in figures}
@@ -267,6 +270,11 @@ _HEADLINE: Final = (
     "fills and close positions. Rates count orders and cancels that a majority of three nodes has synced to disk. "
     "The 50 sockets have 400 requests in flight. Each table measures a lone order in a run of its own, so those "
     "figures differ."
+)
+_OWN_CORE: Final = (
+    "Three nodes and the client share two cores here, and qaexchange-rs states its figures for sixteen. In batches, "
+    "the leader's matching thread takes {cost} of CPU time per request. With one such core to itself, it could take "
+    "{rate} requests per second. **That rate is calculated, not measured.** More cores do not raise it; faster ones do."
 )
 _DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
 _RUNS: Final = "Each link has a run's command and date, and all its figures."
