@@ -22,6 +22,7 @@ from typing import Final, NoReturn
 
 import trio
 
+from node import cores
 from node.errors import OperatorError
 from node.native import loader as native_loader
 from node.native.toolchain import missing_tool
@@ -31,6 +32,7 @@ from storage import system
 log = logging.getLogger(__name__)
 
 START_DELAY_S: Final = 60.0  # a node that exits sooner would not benefit from a build
+JOBS_MAX: Final = 4  # each C compiler takes memory
 KEPT_MAX: Final = 4  # builds per user, for different releases and Python versions
 WAITING: Final = "compilation starts in the background within a minute"
 COMPILING: Final = "compiling in the background for the next start, which takes a few minutes"
@@ -116,8 +118,8 @@ def _cached() -> Path | None:
 def compile_into(folder: Path, *, optimised: bool = True, edit: Callable[[Path], None] | None = None) -> Path:
     """Compile the installed sources and return the build directory. Raises CompilingError.
 
-    `optimised` affects only the C compiler. Without it, the build behaves the same, runs slower and takes a third of
-    the time to compile. `edit` may change the copy of the sources in the directory that it is given.
+    `optimised` affects only the C compiler. Without it, the build behaves the same, runs slower and compiles
+    sooner. `edit` may change the copy of the sources in the directory that it is given.
     """
     source = folder / "source"
     package = source / native_loader.PACKAGE.replace(".", "/")
@@ -130,12 +132,19 @@ def compile_into(folder: Path, *, optimised: bool = True, edit: Callable[[Path],
     (source / "mypy.ini").write_text(_MYPY_SETTINGS)
     if edit is not None:
         edit(source)
-    command = [sys.executable, "-P", "-c", _COMPILE, "2" if optimised else "0", str(folder)]
+    command = [sys.executable, "-P", "-c", _COMPILE, "1" if optimised else "0", str(_jobs()), str(folder)]
     _run([*command, *map(native_loader.source_of, native_loader.ALL_MODULES)], source)
     build = folder / "build"
     (build / native_loader.MANIFEST).write_bytes(native_loader.manifest_of(build))
     (build / native_loader.LIBRT).write_text("{} {}".format(*native_loader.librt_versions()), "ascii")
     return build
+
+
+def _jobs() -> int:
+    """Return how many C files to compile at once: one in a node's background build, and otherwise one per core."""
+    if sys.platform == "linux" and os.sched_getscheduler(0) == os.SCHED_IDLE:
+        return 1
+    return min(cores.available(), JOBS_MAX)
 
 
 def _sync(*paths: Path) -> None:
@@ -158,14 +167,25 @@ follow_imports = normal
 
 _COMPILE: Final = """
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from mypyc.build import mypycify
 from setuptools import setup
-level, folder, *files = sys.argv[1:]
-modules = mypycify(files, opt_level=level, debug_level="0", target_dir=f"{folder}/c")
+from setuptools.command.build_ext import build_ext
+level, jobs, folder, *files = sys.argv[1:]
+class BuildInPool(build_ext):  # setuptools compiles the files of one extension one by one
+    def build_extensions(self):
+        compile_files = self.compiler.compile
+        def compile_in_pool(sources, **options):
+            with ThreadPoolExecutor(int(jobs)) as pool:
+                return list(pool.map(lambda source: compile_files([source], **options)[0], sources))
+        self.compiler.compile = compile_in_pool
+        super().build_extensions()
+modules = mypycify(files, opt_level=level, debug_level="0", multi_file=True, target_dir=f"{folder}/c")
 for module in modules:
     module.extra_compile_args = [*module.extra_compile_args, "-fno-semantic-interposition"]  # allows inlining
 places = ["--build-lib", f"{folder}/build", "--build-temp", f"{folder}/objects"]
-setup(name="exchange", ext_modules=modules, script_args=["--quiet", "build_ext", "--parallel", "2", *places])
+arguments = ["--quiet", "build_ext", *places]
+setup(name="exchange", ext_modules=modules, cmdclass={"build_ext": BuildInPool}, script_args=arguments)
 """
 
 _TRY: Final = """
