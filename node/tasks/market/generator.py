@@ -53,7 +53,7 @@ from node.exchange.markets.live_prices import has_real_prices
 from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.generator import backfill
 from node.generator.market import GeneratedMarket, has_quotes, is_quoted
-from node.generator.months import StandingCounts, overdue_rolls
+from node.generator.months import Listing, Months, StandingCounts, overdue_rolls
 from node.generator.profile import STEP_NS, draw_seed
 from node.messages.render import english
 from node.runtime.clock import Clock
@@ -141,6 +141,7 @@ class MarketGenerator:
         self._first_bar_ns = first_bar_ns
         self._is_kept = is_kept
         self._market: GeneratedMarket | None = None
+        self._stopped_listing = Listing(standing_counts)  # for the charts of a stopped market
         self._read: dict[str, float] = {}  # until when each instrument counts as followed, on trio's clock
         self._applied = trio.Event()  # set and replaced whenever snapshots have an outcome
         self._charts = trio.Lock()
@@ -271,9 +272,8 @@ class MarketGenerator:
             await self._wait_for_history(instrument_id)
         if machine.imports.has(instrument_id) or not machine.generator.history_days:
             return True
-        if machine.settlements.running is not None and self._market is not None:
-            months = self._market.listing.products.get(generator.product_of(machine.instruments[instrument_id]))
-            return not (months and months.on_demand)
+        if machine.settlements.running is not None:
+            return self._charted_months(instrument_id, self._market) is None
         if self._requested(instrument_id) is None:
             return True
         await self.prepare_quotes(instrument_id)
@@ -304,18 +304,43 @@ class MarketGenerator:
         """Return the history that a request for a contract's chart must generate, if any."""
         machine, market = self._machine, self._playing()
         instrument = machine.instruments[instrument_id]
-        months = market and market.listing.products.get(generator.product_of(instrument))
-        if not (market and months and months.on_demand):
+        months = self._charted_months(instrument_id, market)
+        if months is None or machine.settlements.running is not None:
             return None
         is_ended_past_month = instrument.status in ENDED and backfill.is_past_month(machine, instrument)
         if not (instrument in months.listed or is_ended_past_month):
             return None
         if instrument_id in self._backfilled or machine.imports.has(instrument_id):
             return None
-        if any(one.contract.instrument_id == instrument_id for one in self._histories):
+        if market and any(one.contract.instrument_id == instrument_id for one in self._histories):
             return None
-        start = market.starts.get(instrument_id)
+        start = market.starts.get(instrument_id) if market else None
         return backfill.requested(machine, months, instrument, self._clock.wall_ns(), start, first_bar_ns)
+
+    def _charted_months(self, instrument_id: str, market: GeneratedMarket | None) -> Months | None:
+        """Return a contract's product, if a chart gives its months their history. `market` is the running one."""
+        if market is not None:
+            listing = market.listing
+        elif self._is_stopped_demo():
+            listing = self._stopped_listing
+            listing.refresh(self._machine)
+        else:
+            return None
+        months = listing.products.get(generator.product_of(self._machine.instruments[instrument_id]))
+        return months if months and months.on_demand else None
+
+    def _is_stopped_demo(self) -> bool:
+        """Return True if an administrator has stopped the market of `qaexchange up`, and nothing has replaced it.
+
+        A chart then still gets its history, which would otherwise come later and move the ids of its bars. On any other
+        exchange, generated bars would take the days for which real ones may be imported.
+        """
+        machine, playback = self._machine, self._machine.playback
+        if machine.generator.running or not (machine.trading_day and self._demo_run()):
+            return False
+        if playback.recorded_time or any(map(playback.plays, playback.instruments)) or has_real_prices(machine):
+            return False
+        return self._replica.leads() and self._can_play()
 
     def _playing(self) -> GeneratedMarket | None:
         """Return the generated market, if this node may propose its snapshots now."""

@@ -372,6 +372,42 @@ async def test_a_settlement_does_not_hold_up_a_chart_that_gets_no_history(monkey
     assert await exchange.task.prepare_chart(REPLAY)
 
 
+def stopped_demo(history_days: int = 1) -> Exchange:
+    """Return an exchange under `up` whose market is stopped, and whose copper gets its history on demand."""
+    exchange = Exchange(level=8)
+    exchange.run = "up"
+    counts = {"SHFE.cu": 0}
+    exchange.task = MarketGenerator(
+        exchange, exchange.machine, exchange, lambda: True, exchange.demo, lambda: exchange.run, tuple, lambda _: counts
+    )
+    exchange.do(SetGenerator(True, 7, history_days, "up"))
+    exchange.do(SetGenerator(False))
+    return exchange
+
+
+@pytest.mark.parametrize("obstacle", [None, "no up", "no history", "real prices", "a recording", "recorded time"])
+async def test_a_stopped_market_gives_a_chart_its_history_only_in_a_plain_demo(obstacle) -> None:
+    exchange = stopped_demo(0 if obstacle == "no history" else 1)
+    machine = exchange.machine
+    exchange.run = "" if obstacle == "no up" else "up"
+    machine.market.has_real_prices = obstacle == "real prices"
+    machine.playback.recorded_time = obstacle == "recorded time"
+    if obstacle == "a recording":
+        machine.playback.recording = "0" * 64
+        machine.playback.instruments = [INDEX]
+    assert await exchange.task.prepare_chart(FAR)
+    assert machine.imports.has(FAR) == (obstacle is None)
+    assert not any(isinstance(command, PlaySnapshot) for command in exchange.submitted)
+
+
+async def test_a_chart_of_a_stopped_market_waits_for_a_settlement(monkeypatch: pytest.MonkeyPatch) -> None:
+    exchange = stopped_demo()
+    monkeypatch.setattr("node.exchange.trading_day.settlement.STEPS_PER_COMMAND", 1)
+    machine = exchange.machine
+    machine.apply(machine.index + 1, machine.time_ns + 1, [encode_command(SettleDay(machine.trading_day))])
+    assert not await exchange.task.prepare_chart(FAR)
+
+
 @pytest.mark.parametrize(("contest", "start"), [(True, 7_000), (False, 6_300)])
 async def test_users_cannot_start_a_contests_new_month_at_its_price_limit(contest: bool, start: int) -> None:
     exchange = Exchange(level=8)

@@ -30,6 +30,7 @@ EXPIRIES = {"SHFE.zn2702": 20270106, "SHFE.zn2703": 20270315, "SHFE.zn2704": 202
 NEAR, NEXT, FAR = EXPIRIES
 MAIN, INDEX = "KQ.m@SHFE.zn", "KQ.i@SHFE.zn"
 PAST_DAYS = 2
+UP = "the run of up"
 
 
 class Zinc:
@@ -60,7 +61,7 @@ class Zinc:
             node.clock,
             lambda: True,
             DemoConfig(),
-            str,
+            lambda: UP,
             lambda: self.followed,
             lambda state: self.standing,
             partial(first_bar_ns, node.context, node.applied.candles),
@@ -68,7 +69,7 @@ class Zinc:
         object.__setattr__(node.context, "prepare_chart", self.generator.prepare_chart)
 
     async def reseed(self):
-        await self.node.apply(SetGenerator(True, self.rng.randrange(1, 10**6), PAST_DAYS))
+        await self.node.apply(SetGenerator(True, self.rng.randrange(1, 10**6), PAST_DAYS, UP))
 
     async def trade(self):
         for _ in range(4):
@@ -85,6 +86,13 @@ class Zinc:
     async def roll(self):
         await self.settle()
         await self.node.apply(RollMainContracts([self.rng.choice((NEXT, FAR))]))
+
+    async def chart_while_stopped(self, series):
+        await self.node.apply(SetGenerator(False))
+        await self.trade()  # withdraws the quotes
+        for names in series:
+            await self.read(names)
+        await self.reseed()
 
     async def fail_over(self):
         name = self.node.name
@@ -140,7 +148,11 @@ async def test_closed_bars_never_change(tmp_path, monkeypatch, seed):
         events = [zinc.settle, zinc.roll, zinc.fail_over, zinc.restart]
         rng.shuffle(events)
         series = [(MAIN,), (INDEX,), (NEXT,), (FAR, NEXT), (INDEX, MAIN)]
+        stops_before = rng.choice(events) if seed % 2 else events[0]  # the first reads need a past
         for event in events:
+            if event == stops_before:
+                await zinc.chart_while_stopped(rng.sample(series, 2))
+                await zinc.trade()
             for names in rng.sample(series, 2):
                 await zinc.read(names)
             await event()
