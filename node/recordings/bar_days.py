@@ -15,7 +15,17 @@ import msgspec
 from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS, day_number, local_second, moment
 from node.exchange.types import MONEY_SCALE
 from node.recordings.contracts import Hours
-from node.recordings.day_rows import FILE, NO_PRICE, OUTSIDE, REPEATS, DayRows, clash
+from node.recordings.day_rows import (
+    FILE,
+    NO_INTEREST,
+    NO_PRICE,
+    NO_TURNOVER,
+    OUTSIDE,
+    REPEATS,
+    TURNOVER,
+    DayRows,
+    clash,
+)
 from node.recordings.errors import RecordingError
 from node.recordings.model import DAILY, Bar, Day
 from node.recordings.options import Stamp
@@ -27,6 +37,8 @@ RISES_MIN: Final = 8  # rises of the volume, without a fall, that show a running
 QUARTER_NS: Final = 900 * SECOND_NS  # sessions begin and end at quarter hours, and so do bars in trading time
 WHOLE_SHARE: Final = 0.8  # bars in trading time are whole, except at the end of a night or a day
 TRADING_TIME: Final = "the bars are counted in trading time, but the exchange's bars follow the clock"
+JOINED: Final = "the bar of an auction or of the closing instant joined its neighbour"
+RUNNING_EXTREMES: Final = "the high or low was that of the day so far, and became the bar's open or close"
 _PRICES: Final = ("open", "high", "low", "close")
 
 Sample = Sequence[tuple[Hours | None, list[int]]]  # the hours and the times of the rows, for some days of a file
@@ -142,6 +154,8 @@ class BarDay:
                 other = placed[start_ns]
                 raise source.error(clash(source.tables[other[FILE]].name, other["line"], source.spellings), row, "time")
         self.bars: list[Bar] = []
+        self._last_rows: dict[int, dict[str, Any]] = {}  # by the start of their bars, for the report
+        self._has_turnover = any(row.get("turnover") for row in placed.values())
         volume = 0
         for start_ns, row in sorted(placed.items()):
             if stampings[row[FILE]].running_volume:
@@ -189,19 +203,15 @@ class BarDay:
         source, contract = self._source, self._source.day.contract
         first, high, low, close = (row[name] // contract.tick_units for name in _PRICES)
         volume = row["volume"] // source.counted
-        value = contract.tick_units * contract.volume_multiple * source.counted / MONEY_SCALE
-        turnover = round((row.get("turnover") or 0) / value)
-        if not (low - 1) * volume <= turnover <= (high + 1) * volume:  # daily files often count in 10,000 yuan
-            turnover = round((row.get("turnover") or 0) * 10_000 / value)
-            if not low * volume <= turnover <= high * volume:
-                turnover = 0
         inside = self._inside(start_ns)
         if inside is None:
             source.leave_out(OUTSIDE if volume else "no volume, outside trading hours", row)
             return
-        given = row.get("open_interest")
-        earlier = self.bars[-1].open_interest if self.bars else 0
-        interest = earlier if given is None or given < 0 else given // source.counted
+        if inside != start_ns and volume:
+            source.repair(JOINED, row)
+        self._last_rows[inside] = row
+        turnover = self._turnover(row, low, high, close, volume)
+        interest = self._open_interest(row)
         bar = Bar(inside, first, high, low, close, volume, turnover, interest)
         if not self.bars or self.bars[-1].start_ns != inside or not self.bars[-1].volume:
             self.bars[len(self.bars) - bool(self.bars and self.bars[-1].start_ns == inside) :] = [bar]
@@ -217,6 +227,35 @@ class BarDay:
                 old.turnover + turnover,
                 interest,
             )
+
+    def _turnover(self, row: dict[str, Any], low: int, high: int, close: int, volume: int) -> int:
+        """Return a row's turnover in ticks times lots. Some programs write 0 for a missing one.
+
+        CZCE rounds the day's average price, so a minute's share often lies outside that minute's prices.
+        """
+        source, contract = self._source, self._source.day.contract
+        money = row.get("turnover")
+        if not money:
+            if volume and self._has_turnover:
+                source.repair(NO_TURNOVER, row)
+            return 0
+        value = contract.tick_units * contract.volume_multiple * source.counted / MONEY_SCALE
+        in_yuan: int = round(money / value)
+        if (low - 1) * volume <= in_yuan <= (high + 1) * volume:
+            return in_yuan
+        in_wan: int = round(money * 10_000 / value)  # daily files often count in 万元
+        if low * volume <= in_wan <= high * volume:
+            return in_wan
+        source.repair(TURNOVER, row)
+        return close * volume
+
+    def _open_interest(self, row: dict[str, Any]) -> int:
+        given: int | None = row.get("open_interest")
+        if given is not None and given >= 0:
+            return given // self._source.counted
+        if "open_interest" in row:
+            self._source.repair(NO_INTEREST, row)
+        return self.bars[-1].open_interest if self.bars else 0
 
     def _inside(self, start_ns: int) -> int | None:
         """Return the start time to use for a K-line bar, or None if it is outside trading hours. An auction's bar is
@@ -247,8 +286,11 @@ class BarDay:
             "high and low are those of the day so far, so a bar without a new extreme spans its open and close"
         )
         for earlier, bar in reversed(pairs):
+            given = bar.high, bar.low
             bar.high = bar.high if bar.high > earlier.high else max(bar.open, bar.close)
             bar.low = bar.low if bar.low < earlier.low else min(bar.open, bar.close)
+            if (bar.high, bar.low) != given:
+                self._source.repair(RUNNING_EXTREMES, self._last_rows[bar.start_ns])
 
     def summary(self) -> Day | None:
         """Return a summary of the trading day (open, high, low, close, volume), or None if it has no usable row."""

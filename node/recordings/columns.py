@@ -128,6 +128,13 @@ class Columns(NamedTuple):
         """True for SHFE's yearly files, which name a contract only in the first of its rows."""
         return {"合约", "前收盘", "前结算", "涨跌1"} <= set(map(plain, self.titles))
 
+    @property
+    def ignored(self) -> list[str]:
+        """The titles of the columns that the reader ignores in a file of bars, except for a frame's index."""
+        used = {place for field, place in self.places.items() if not field.startswith(("bid", "ask"))}
+        titles = (title.strip() for place, title in enumerate(self.titles) if place not in used)
+        return [title for title in titles if title not in (*_INDEX_TITLES, "__index_level_0__")]
+
     def label(self, field: str) -> str:
         """Return the number and title of a field's column, for an error message."""
         place = self.places.get(field)

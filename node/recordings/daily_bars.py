@@ -12,7 +12,7 @@ from node.exchange.trading_day.calendar import DAY_SECONDS, SECOND_NS, day_numbe
 from node.exchange.types import MONEY_SCALE
 from node.recordings import contracts, settlement_prices
 from node.recordings.contracts import Symbol
-from node.recordings.day_rows import FILE, FINER, HALVED, NO_PRICE, OWN_MONTH, REPEATS, clash
+from node.recordings.day_rows import FILE, FINER, HALVED, NO_INTEREST, NO_PRICE, OWN_MONTH, REPEATS, TURNOVER, clash
 from node.recordings.errors import RecordingError
 from node.recordings.model import DAILY, Bar, Contract, Day
 from node.recordings.odd_bars import PRICES
@@ -150,9 +150,7 @@ class _Product:
         if rows.select(_pair(_KEY).n_unique()).item() < rows.height:
             rows = self._one_per_day(rows)
         rows = settlement_prices.without_far_prices(rows)
-        if (far := rows.filter(settlement_prices.WAS_FAR)).height:
-            file, line = far.select(FILE, LINE).sort(FILE, LINE).row(0)
-            self._context.report.repair(settlement_prices.IGNORED, far.height, self._context.tables[file].name, line)
+        self._count_repairs(rows, pl.col(settlement_prices.WAS_FAR), settlement_prices.IGNORED)
         return DailyBars(self._symbol, self._contracts, self._in_ticks(self._with_counting(rows)))
 
     def superseded(self, rows: pl.DataFrame) -> DailyBars | None:
@@ -168,6 +166,11 @@ class _Product:
         file, line = others.select(FILE, LINE).sort(FILE, LINE).row(0)
         self._context.report.leave_out(reason, others.height, self._context.tables[file].name, line)
         return rows.filter(wanted)
+
+    def _count_repairs(self, rows: pl.DataFrame, is_repaired: pl.Expr, reason: str) -> None:
+        if (repaired := rows.filter(is_repaired)).height:
+            file, line = repaired.select(FILE, LINE).sort(FILE, LINE).row(0)
+            self._context.report.repair(reason, repaired.height, self._context.tables[file].name, line)
 
     def _one_per_day(self, rows: pl.DataFrame) -> pl.DataFrame:
         tables = self._context.tables
@@ -198,10 +201,15 @@ class _Product:
     def _in_ticks(self, rows: pl.DataFrame) -> pl.DataFrame:
         units = pl.Series([one.tick_units for one in self._contracts]).gather(rows["contract"])
         multiples = pl.Series([one.volume_multiple for one in self._contracts]).gather(rows["contract"])
+        files = [file for file, table in enumerate(self._context.tables) if "open_interest" in table.columns.places]
+        self._count_repairs(rows, pl.col(FILE).is_in(files) & (pl.col("open_interest").fill_null(-1) < 0), NO_INTEREST)
         rows = rows.with_columns(pl.col(PRICES) // units, pl.col("volume", "open_interest") // pl.col("counted"))
         money, value = pl.col("turnover").fill_null(0), pl.col("counted") * units * multiples / MONEY_SCALE
         in_yuan, in_wan = (money / value).round(), (money * 10_000 / value).round()  # daily files often count in 万元
         low, high, volume = pl.col("low"), pl.col("high"), pl.col("volume").cast(pl.Float64)
+        fits_yuan = in_yuan.is_between((low - 1) * volume, (high + 1) * volume)
+        fits_wan = in_wan.is_between(low * volume, high * volume)
+        self._count_repairs(rows, (money != 0) & ~fits_yuan & ~fits_wan, TURNOVER)
         date = pl.col("day").cast(pl.Date).dt
         return rows.select(
             "contract",
@@ -211,11 +219,11 @@ class _Product:
             ((pl.col(DAY_PRICES) + units // 2) // units).fill_null(0),
             trading_day=date.year() * 10_000 + date.month().cast(pl.Int32) * 100 + date.day(),
             start_ns=pl.col("day").cast(pl.Int64) * (DAY_SECONDS * SECOND_NS) + moment(0, 0),
-            turnover=pl.when(in_yuan.is_between((low - 1) * volume, (high + 1) * volume))
+            turnover=pl.when(fits_yuan | (money == 0))
             .then(in_yuan)
-            .when(in_wan.is_between(low * volume, high * volume))
+            .when(fits_wan)
             .then(in_wan)
-            .otherwise(0.0),
+            .otherwise(pl.col("close") * volume),
         )
 
 

@@ -25,6 +25,9 @@ FINER = "another file has the same day at a finer resolution"
 OWN_MONTH = "another file has the month itself, and this one a series of main contracts"
 NO_PRICE = "a price is missing or not above zero"
 REPEATS = "repeats of another row"
+TURNOVER = "the turnover did not fit the bar's prices, and became the value of its volume at the close"
+NO_TURNOVER = "the turnover is missing, and counts as 0 in longer bars"
+NO_INTEREST = "the open interest was missing or negative, and became that of the day's previous bar, or 0"
 HALVED = "volume, turnover and open interest count both sides of each trade, and are halved"
 
 
@@ -58,6 +61,9 @@ class DayRows:
 
     def leave_out(self, reason: str, row: dict[str, Any], count: int = 1) -> None:
         self.report.leave_out(reason, count, self.tables[row[FILE]].name, row[LINE])
+
+    def repair(self, reason: str, row: dict[str, Any]) -> None:
+        self.report.repair(reason, 1, self.tables[row[FILE]].name, row[LINE])
 
     def keep(self, rows: pl.DataFrame, wanted: pl.Expr | pl.Series, reason: str) -> pl.DataFrame:
         """Return the market data rows for which `wanted` is true, and report the others as skipped for `reason`."""

@@ -41,6 +41,7 @@ from node.recordings.tick_snapshots import Ticks
 SAMPLE_DAYS: Final = 50  # days of a file that show how its bars are stamped
 BATCH_ROWS: Final = 20_000  # shorter days are summarized together, up to this many rows
 BATCH_DAYS: Final = 500
+IGNORED_SHOWN: Final = 100  # titles of one file
 DAY_ROWS_MAX: Final = 5_000_000  # of one contract
 OUTSIDE_SHARE_MAX: Final = 0.5  # if more of the rows are outside trading hours, the times are probably in another zone
 OUTSIDE_ROWS_MIN: Final = 100  # a file with fewer rows may well consist of a few stale quotes
@@ -295,9 +296,10 @@ class Recording:
             waiting: list[Piece] = []  # chunks of bars, until their length is known
             if has_bars:
                 self._odd_bars.append(OddBars(table, self.report))
+                self._note_ignored_columns(table)
             for chunk in reader.chunks():
                 chunk = self._with_decades(chunk, reader.symbols)
-                chunk = self._rounded(chunk) if options.round else chunk
+                chunk = self._rounded(chunk, table) if options.round else chunk
                 chunk = self._repaired(chunk) if has_bars else chunk
                 self._examine(index, chunk)
                 if self._split_series:
@@ -325,6 +327,12 @@ class Recording:
         self.report.files.append(
             FileSummary(source.name, f"{table.columns.origin} {layout}".strip(), form, reader.count)
         )
+
+    def _note_ignored_columns(self, table: Table) -> None:
+        if titles := table.columns.ignored:
+            names = ", ".join(map(quoted, titles[:IGNORED_SHOWN]))
+            more = f" and {len(titles) - IGNORED_SHOWN:,} more" if titles[IGNORED_SHOWN:] else ""
+            self.report.note(f"ignored columns: {names}{more}; to read one, give --columns TITLE=FIELD", table.name)
 
     def _repaired(self, chunk: pl.DataFrame) -> pl.DataFrame:
         """Repair the odd rows among a file's bars. Prices are rounded only where the tick size has never changed."""
@@ -385,13 +393,18 @@ class Recording:
         for text in islice(futures, 1_000):
             self.report.note("not in the product table; read it with --instrument, --tick and --multiplier", text[:40])
 
-    def _rounded(self, chunk: pl.DataFrame) -> pl.DataFrame:
+    def _rounded(self, chunk: pl.DataFrame, table: Table) -> pl.DataFrame:
         ticks = {
             name: contracts.terms(self._symbols[name], self._options)[0].tick_units
             for name in chunk["contract"].unique()
         }
         tick = pl.col("contract").replace_strict(ticks, return_dtype=pl.Int64)
-        prices = (pl.col(field) for field in TRADED_PRICES if field in chunk.columns)
+        prices = [pl.col(field) for field in TRADED_PRICES if field in chunk.columns]
+        if (
+            table.columns.has_bars
+            and (odd := chunk.filter(pl.any_horizontal(one % tick != 0 for one in prices))).height
+        ):
+            self.report.repair(odd_bars.ROUNDED, odd.height, table.name, odd[LINE][0])
         return chunk.with_columns(((price + tick // 2) // tick).clip(1) * tick for price in prices)
 
     def _examine(self, index: int, chunk: pl.DataFrame) -> None:

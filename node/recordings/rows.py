@@ -36,7 +36,9 @@ LOTS_MAX: Final = 10**12
 HUGE: Final = 1e100  # CTP writes the largest float for a missing price
 BELOW_ZERO: Final = "a price is below zero, as in a series that was adjusted by differences"
 NO_MONTH: Final = "the series names no month"
+NO_VOLUME: Final = "the volume was missing, and became 0"
 _NEGATIVE: Final = "negative"  # a column
+_NO_VOLUME: Final = "no_volume"  # a column
 _MAIN_SERIES: Final = re.compile(r"[A-Z]+(0|88|99|L8|L9)")  # a file name such as IF0
 
 
@@ -77,6 +79,7 @@ class RowReader:
             filled = [field for field in fields if field in floats.columns]
             floats = floats.with_columns(self._is_negative(floats).alias(_NEGATIVE))
             priced = pl.any_horizontal(pl.col(field).is_not_null() for field in filled if field in TRADED_PRICES)
+            floats = floats.with_columns(self._lacks_volume().alias(_NO_VOLUME))
             typed = self._keep(self._typed(floats, filled), priced | pl.col(_NEGATIVE), "no price")  # as TqSdk pads
             if not typed.height:
                 continue
@@ -85,7 +88,15 @@ class RowReader:
             typed = typed.with_columns(day=trading_day(pl.col("time_ns"), pl.col("contract").is_in(timed)))
             if self._options.day:
                 typed = self._keep(typed, pl.col("day") == day_number(self._options.day), "other trading days")
-            yield self._without_negative(typed).select("contract", "day", LINE, "time_ns", IN_SERIES, *filled)
+            typed = self._without_negative(typed)
+            if (repaired := typed.filter(_NO_VOLUME)).height:
+                self._report.repair(NO_VOLUME, repaired.height, self._table.name, repaired[LINE][0])
+            yield typed.select("contract", "day", LINE, "time_ns", IN_SERIES, *filled)
+
+    def _lacks_volume(self) -> pl.Expr:
+        if not self._table.columns.has_bars:
+            return pl.lit(False)
+        return ~(pl.col("volume").abs() < HUGE).fill_null(False)
 
     def _is_negative(self, floats: pl.DataFrame) -> pl.Expr:
         """Return the condition for bars that go below zero. A single value, such as -1, marks a missing price."""

@@ -21,6 +21,7 @@ from node.cli.markets.market_files import Files, findings, progress_bar, read_fi
 from node.cli.markets.read_options import parse_day, with_read_options
 from node.cli.subcommands import group, subcommand
 from node.exchange.commands import ImportedBar, ImportedTick
+from node.exchange.markets import history_import
 from node.exchange.trading_day.calendar import DAY_MAX
 from node.exchange.types import MONEY_SCALE
 from node.recordings.model import BUY, Bar, Day
@@ -91,6 +92,8 @@ def import_(
         found = _by_instrument(recording.days, target)
         chosen = _choose(found, listed, incomplete)
         for line in findings(recording.report):
+            typer.echo(line, err=True)
+        for line in _beyond_limit(client, chosen):
             typer.echo(line, err=True)
         if dry_run:
             typer.echo("Dry run: nothing was imported.", err=True)
@@ -176,6 +179,20 @@ def _choose(found: dict[str, list[Day]], listed: set[str], incomplete: bool) -> 
                 err=True,
             )
     return chosen
+
+
+def _beyond_limit(client: SyncClient, chosen: dict[str, list[Day]]) -> Iterator[str]:
+    """Yield a warning for each instrument that would get more imported days than the exchange keeps."""
+    for name, days in chosen.items():
+        history = client.imported_history(name)
+        stored = {day_number(day.trading_day) for day in history.days}
+        new = {day.trading_day for day in days if day.volume and day.trading_day < day_number(history.end_day)}
+        if (total := len(stored | new)) > history_import.DAYS_MAX:
+            yield (
+                f"Warning: {name} would have {total:,} imported days, but the limit is {history_import.DAYS_MAX:,}. "
+                "The import fails before it reaches that, and the older days that it has stored stay. "
+                "To get the newest days, leave out the oldest rows"
+            )
 
 
 def _names(names: Any) -> str:

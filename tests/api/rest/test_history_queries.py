@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import csv
 import io
+import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +43,19 @@ async def ask(node: Node, user_id: str, body: dict[str, Any]) -> dict[str, Any]:
     assert answer.status_code == 200, answer.text
     data: dict[str, Any] = answer.json()["data"]
     return data
+
+
+async def test_the_guides_queries_without_sql_work(tmp_path: Path) -> None:
+    guide = (Path(__file__).parents[3] / "docs/history.md").read_text("utf-8")
+    structured, series = map(json.loads, re.findall(r"```json\n(.*?)```", guide, re.DOTALL))
+    async with exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        (alice, _), _ = await traded(node)
+        assert [volume for _, _, volume in (await ask(node, alice, structured))["data"]] == [1, 2]
+        answer = await ask(node, alice, series)
+    rows = [dict(zip(answer["columns"], row, strict=True)) for row in answer["data"]]
+    assert sum(row["volume_sum"] for row in rows) == 3
+    assert {"time_bucket", "instrument_id", "price_avg", "price_min", "volume_count"} <= rows[0].keys()
 
 
 async def test_a_query_right_after_a_trade_includes_it_and_reports_the_index(tmp_path: Path) -> None:

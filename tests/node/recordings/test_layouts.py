@@ -70,7 +70,7 @@ def test_a_formula_without_a_value_is_an_error_only_in_a_needed_column(tmp_path)
         days_of(path)
 
 
-@pytest.mark.parametrize(("amount", "turnover"), [(3_710_000, 371_000), (371, 371_000), (5, 0)])
+@pytest.mark.parametrize(("amount", "turnover"), [(3_710_000, 371_000), (371, 371_000), (5, 372_000), ("", 0)])
 def test_a_turnover_may_count_ten_thousands(tmp_path, amount, turnover):
     path = tmp_path / "rb2405.csv"
     path.write_text(f"date,open,high,low,close,vol,amount\n20240305,3700,3720,3700,3720,100,{amount}")

@@ -5,8 +5,10 @@
 from __future__ import annotations
 
 import json
+from types import SimpleNamespace
 
 import pytest
+import typer
 
 from node.cli import main
 from tests.api.conftest import node  # noqa: F401 (a fixture)
@@ -40,6 +42,41 @@ async def test_import_skips_an_incomplete_day_and_can_be_repeated(tmp_path, type
     assert [(one["days"], one["ticks"], one["already_imported"]) for one in results] == [(1, 2, 0), (0, 0, 1)]
     daily = json.loads(await typed("query --json", "SELECT close, volume FROM klines WHERE period = '1d'"))
     assert daily["data"] == [[68_100, 8]]
+
+
+def daily_bars(folder):
+    rows = (f"cu2701,2024-01-{day},68000,68000,68000,68000,2,5,9" for day in (15, 16, 17))
+    (path := folder / "bars.csv").write_text(
+        "\n".join(["symbol,date,open,high,low,close,volume,money,opeinterest", *rows])
+    )
+    return path
+
+
+@pytest.fixture
+def echoed(monkeypatch):
+    """Collect the lines of both streams, of which `typed` returns only one."""
+    lines = []
+    echo = typer.echo
+    monkeypatch.setattr(typer, "echo", lambda line, **options: (lines.append(str(line)), echo(line, **options)))
+    return lines
+
+
+@pytest.mark.integration
+async def test_each_command_says_what_it_changes(tmp_path, typed, admin, echoed):
+    for command in ("inspect", "import --dry-run", "import"):
+        echoed.clear()
+        await typed(f"market {command} {daily_bars(tmp_path)}")
+        assert "Repaired 3 rows: the turnover did not fit" in "".join(echoed)
+        assert "ignored columns: 'opeinterest'" in "".join(echoed)
+    daily = json.loads(await typed("query --json", "SELECT DISTINCT turnover FROM klines"))
+    assert daily["data"] == [[68_000 * 2 * 5]]
+
+
+@pytest.mark.parametrize("limit", [2, 3])
+async def test_a_dry_run_warns_of_the_limit_of_days(tmp_path, typed, admin, echoed, monkeypatch, limit):
+    monkeypatch.setattr("node.cli.markets.market_import.history_import", SimpleNamespace(DAYS_MAX=limit))
+    await typed(f"market import {daily_bars(tmp_path)} --dry-run")
+    assert ("would have 3 imported days" in "".join(echoed)) == (limit == 2)
 
 
 @pytest.mark.integration

@@ -1,0 +1,89 @@
+"""The reader of bars counts every value that it repairs, and names every column that it ignores."""
+
+import random
+from collections import Counter
+from datetime import date, datetime, timedelta
+
+import pytest
+
+from node.recordings.bar_paths import merged
+from node.recordings.model import DAILY
+
+HEADER = "symbol,datetime,open,high,low,close,volume,turnover,open_interest"
+YUAN_PER_TICK = 10  # of PTA: 2 yuan times 5 tons
+MINUTES = [datetime(2022, 4, 6, 9, 0) + timedelta(minutes=n) for n in range(75)]
+DAYS = [day for n in range(100) if (day := date(2022, 4, 6) + timedelta(n)).weekday() < 5]
+
+
+def repairs(found):
+    """Return the number of repaired rows by the subject of each reason."""
+    return {" ".join(one.reason.split()[1:3]): one.rows for one in found.report.repaired}
+
+
+@pytest.mark.parametrize("times", [MINUTES, DAYS], ids=["minutes", "days"])
+@pytest.mark.parametrize("seed", range(3))
+def test_each_value_is_the_files_or_is_counted(read, times, seed):
+    dice = random.Random(seed)
+    lines, turnovers, counts = [HEADER], [], Counter()
+    for time in times:
+        close, volume = dice.randrange(5_800, 6_000, 2), dice.randrange(1, 500)
+        true = (close - 2) * volume * 5
+        cells = {"yuan": true, "wan": true / 10_000, "high": true * 1.01, "negative": -true, "empty": "", "zero": 0}
+        kind = dice.choice(list(cells))
+        interest = dice.choice([700, 700, -1, ""])
+        has_volume = dice.random() < 0.9
+        if not has_volume:
+            kind = "empty"
+        lines.append(
+            f"TA2301,{time},{close},{close},{close - 4},{close},{volume if has_volume else ''},{cells[kind]},{interest}"
+        )
+        counts["open interest"] += interest != 700
+        counts["volume was"] += not has_volume
+        counts["turnover did"] += kind in ("high", "negative")
+        counts["turnover is"] += has_volume and kind in ("empty", "zero") and times is MINUTES
+        if has_volume:
+            turnovers.append(true if kind in ("yuan", "wan") else close * volume * 5 if cells[kind] else 0)
+    found, days = read("\n".join(lines), stamped="begin")
+    assert [bar.turnover * YUAN_PER_TICK for bars in days for bar in bars if bar.volume] == turnovers
+    assert repairs(found) == +counts
+
+
+def test_a_day_keeps_its_turnover_although_its_average_price_is_rounded(read):
+    dice = random.Random(0)
+    lines, price, lots, value, total = [HEADER], 5_900, 0, 0, 0
+    for time in MINUTES:
+        price += dice.choice((-4, 0, 4))
+        volume = dice.randint(60, 160)
+        lots += volume
+        value += volume * price
+        before, total = total, lots * round(value / lots / 2) * YUAN_PER_TICK
+        lines.append(f"TA2301,{time},{price},{price},{price},{price},{volume},{total - before},700")
+    found, (bars,) = read("\n".join(lines), stamped="begin")
+    (day,) = merged(bars, DAILY, 20220406)
+    assert day.turnover * YUAN_PER_TICK == pytest.approx(total, rel=0.001)
+    assert repairs(found)["turnover did"] > 10
+
+
+@pytest.mark.parametrize("times", [MINUTES, DAYS], ids=["minutes", "days"])
+def test_columns_that_a_file_lacks_are_no_repairs(read, times):
+    rows = [f"TA2301,{time},5900,5900,5900,5900,3" for time in times]
+    found, days = read("\n".join(["symbol,datetime,open,high,low,close,volume", *rows]), stamped="begin")
+    assert list(found.report.findings()) == []
+    assert {bar.turnover for bars in days for bar in bars} == {0}
+
+
+def test_moved_bars_running_extremes_and_rounded_prices_are_counted(read):
+    times = [datetime(2022, 4, 6, 8, 59), *MINUTES]
+    rows = [f"TA2301,{time},5900,5910,5890,{5900.5 if n == 9 else 5900},3,,700" for n, time in enumerate(times)]
+    found, _ = read("\n".join([HEADER, *rows]), stamped="begin", round=True)
+    assert repairs(found) == {"price lay": 1, "bar of": 1, "high or": len(MINUTES) - 1}
+
+
+def test_ignored_columns_are_named_until_an_option_reads_them(read):
+    text = ",symbol,date,open,high,low,close,volume,opeinterest,turnover,amount,ask2\n"
+    text += "0,TA2301,2022-04-06,2,2,2,2,1,700,10,9,4"
+    (line,) = read(text)[0].report.findings()
+    assert "data.csv: ignored columns: 'opeinterest', 'amount', 'ask2'; to read one, give --columns" in line
+    found, _ = read(text, columns="opeinterest=open_interest")
+    assert found.days[0].open_interest == 700
+    assert "opeinterest" not in "".join(found.report.findings())
