@@ -43,6 +43,9 @@ class Notices:
         self._waiting.append({key: notice | more})
 
     def notify_error(self, error: ErrorBody, what: str) -> None:
+        """Queue an error under the title `what`. A title that reports a failure is cut if the outcome is unknown."""
+        if error.outcome == "unknown":
+            what = what.removesuffix("失败").removesuffix("被拒绝")
         level = ERROR if error.code == INTERNAL_ERROR.code else WARNING
         self.add(level, error.code, f"{what}: {display_text(error)}")
 

@@ -33,6 +33,7 @@ from node.observability.cluster_status import explain
 from node.security import client_tls, private_files
 from qaexchange import (
     ClientError,
+    ProtocolError,
     ServerError,
     SyncClient,
     TrioClient,
@@ -238,7 +239,7 @@ def forget(config: ClusterConfig) -> None:
 def _error_message(error: ClientError, config: ClusterConfig | None, user: str | None, has_id_option: bool) -> str:
     """Return the error as one line, with a suggested remedy."""
     message = f"{error.message} ({error.name}, {error.code})" if error.code else error.message
-    if error.may_have_run:
+    if error.may_have_run and not isinstance(error, ProtocolError):  # usually a wrong URL, and often a read
         advice = "check whether it was, with the matching `list` or `show` command, before you repeat it"
         if has_id_option and error.sent_id:
             advice = f"retry with --id {error.sent_id} so that it runs at most once"

@@ -16,7 +16,7 @@ from api.ctp.records.common import is_visible
 from api.ctp.records.errors import BAD_FIELD, ORDER_FINISHED, Refusal, refusal_of
 from api.ctp.records.new_orders import amount_of
 from api.ctp.records.order_key import OrderKey
-from qaexchange import ClientError, ConditionalEvent, Feed, NewOrder, OutcomeUnknown
+from qaexchange import ClientError, ConditionalEvent, Feed, NewOrder
 from qaexchange.bodies.conditionals import ConditionalRow
 
 PENDING: Final = "PENDING"
@@ -75,7 +75,7 @@ class ConditionalOrders:
             self._report(order)
 
     async def place(self, request: Request, key: OrderKey, order: NewOrder) -> None:
-        """Raises Refusal or OutcomeUnknown."""
+        """Raises Refusal, or ClientError if the outcome is unknown."""
         if key.terms[:3] not in ("231", "131", "111"):
             raise Refusal(BAD_FIELD, "条件单只能是任意数量的当日有效限价单，或市价单")
         terms = self._login.market.terms[order.instrument_id]
@@ -94,8 +94,6 @@ class ConditionalOrders:
                 valid_until_ns=self._login.market.closes_ns(terms),
                 client_order_id=str(key),
             )
-        except OutcomeUnknown:
-            raise
         except ClientError as error:
             raise refusal_of(error) from None
         self._login.link.answered(request.serial)

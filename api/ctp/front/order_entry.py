@@ -19,7 +19,7 @@ from api.ctp.records import orders as records
 from api.ctp.records.common import DATED_LOTS
 from api.ctp.records.errors import Refusal, refusal_of
 from api.ctp.records.order_key import TERMS, OrderKey
-from qaexchange import Cancel, ClientError, Conflict, NewOrder, Order, OrderResult, OutcomeUnknown, Ticket
+from qaexchange import Cancel, ClientError, Conflict, NewOrder, Order, OrderResult, Ticket, Unauthenticated
 
 OnFailure = Callable[[ClientError], Awaitable[None]]
 
@@ -47,8 +47,6 @@ class OrderEntry:
     async def collect(self) -> None:
         """Report rejections. Raises ClientError, after which the program reconnects and learns the outcome."""
         async for error, failed in self._waiting:
-            if isinstance(error, OutcomeUnknown):
-                raise error
             await failed(error)
 
     def _queue_failure(self, failed: OnFailure, results: list[object]) -> None:
@@ -134,7 +132,8 @@ class OrderEntry:
     async def _insert_failed(self, request: Request, key: OrderKey, order: NewOrder, error: ClientError) -> None:
         is_second_copy = order.deadline_ns == PAST_NS
         refusal = refusal_of(error)
-        if request.session != self._link.session_id and refusal.number == errors.TRY_AGAIN:
+        is_undecided = refusal.number == errors.TRY_AGAIN or isinstance(error, Unauthenticated)
+        if request.session != self._link.session_id and is_undecided:
             raise error  # the first copy can still trade, so the next login tries again
         if is_second_copy and isinstance(error, Conflict) and key.name in self._unreported:  # the first has arrived
             if key.terms[-1] == new_orders.IMMEDIATELY:  # repeating it returns its result; no event reports a rejection
@@ -180,8 +179,6 @@ class OrderEntry:
             await self._cancel(request)
         except Refusal as refusal:
             self._refuse_cancel(request, refusal)
-        except OutcomeUnknown:
-            raise
         except ClientError as error:
             self._refuse_cancel(request, refusal_of(error))
 

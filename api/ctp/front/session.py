@@ -14,7 +14,7 @@ from api.ctp.front.market import Market
 from api.ctp.records.common import moment
 from api.ctp.records.errors import ALREADY_LOGGED_IN, NOT_LOGGED_IN, UNSUPPORTED, Refusal, refusal_of
 from api.ctp.records.order_key import FRONT_ID
-from qaexchange import ClientError, OutcomeUnknown
+from qaexchange import ClientError
 
 Handler = Callable[[Request], Awaitable[None]]
 
@@ -49,8 +49,6 @@ class Session:
             await handler(request)
         except Refusal as refusal:
             self.link.refuse(request, refusal)
-        except OutcomeUnknown:  # CTP cannot say "perhaps"
-            raise
         except ClientError as error:
             self.link.refuse(request, refusal_of(error))
 

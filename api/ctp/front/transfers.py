@@ -10,7 +10,7 @@ from api.ctp.front.session import Handler
 from api.ctp.records.common import moment
 from api.ctp.records.errors import BAD_FIELD, NO_BANK, Refusal, refusal_of
 from api.ctp.records.new_orders import amount_of
-from qaexchange import ClientError, OutcomeUnknown
+from qaexchange import ClientError
 
 FROM_BANK, TO_BANK = "202001", "202002"  # TradeCode
 RISKY_WITHDRAWAL = "转账成功，但账户风险度过高，持仓可能被强制平仓"
@@ -60,8 +60,6 @@ class Transfers:
         try:
             funds = await client.account(account_id)  # a receipt lacks the exchange's warning
             receipt = await client.transfer(account_id, banks[row["BankID"]], amount if code == FROM_BANK else -amount)
-        except OutcomeUnknown:
-            raise
         except ClientError as error:
             refusal = refusal_of(error)
             link.refuse(request, refusal)

@@ -69,5 +69,10 @@ class Refusal(Exception):
 
 
 def refusal_of(error: ClientError) -> Refusal:
+    """Return the reply to a request that failed. CTP cannot say "perhaps", so this raises an error whose request may
+    have been executed. That ends the connection, and the program learns the outcome after its next login.
+    """
+    if error.may_have_run:
+        raise error
     number = _BY_CODE.get(error.code) or _BY_CLASS.get(type(error), FROM_EXCHANGE)
     return Refusal(number, error.message_zh or error.message)

@@ -466,6 +466,39 @@ def test_an_unknown_batch_order_stays_unknown_until_a_final_result():
     assert isinstance(rejected, errors.Rejected)
 
 
+def test_a_busy_node_says_nothing_about_a_batch_whose_response_was_lost():
+    busy = success({"results": [row(0, 7004, retry="after_ms")]})
+    orders = FlowHarness(timeout_s=1)
+    orders.start(orders.calls.submit_many([ORDER_OF_ONE]))
+    orders.give(BROKEN)
+    cancels = FlowHarness(timeout_s=1)
+    cancels.start(cancels.calls.cancel_many("ACC_00000001", ["O1"], request_id="one"))
+    cancels.give(busy)
+    cancels.give(BROKEN)
+    for harness in (orders, cancels):
+        harness.time.now += 2
+        (result,) = harness.result(busy)
+        assert result.may_have_run
+
+
+def test_a_failed_part_of_a_long_list_of_cancels_keeps_the_earlier_results():
+    harness = FlowHarness()
+    harness.start(harness.calls.cancel_many("ACC_00000001", [f"O{number}" for number in range(1001)]))
+    harness.give(success({"results": [row(index) for index in range(1000)]}))
+    *cancelled, last = harness.result(failure(403, 9006))
+    assert len(cancelled) == 1000 and not any(isinstance(result, Exception) for result in cancelled)
+    assert isinstance(last, errors.Forbidden) and not last.may_have_run
+
+
+@pytest.mark.parametrize("reply", [Reply(500, {}, b"<h1>Proxy error</h1>"), success({"order_id": 7})])
+def test_an_unreadable_response_does_not_deny_an_order(reply):
+    harness = FlowHarness()
+    harness.start(harness.calls.submit(ORDER_OF_ONE))
+    with pytest.raises(errors.ProtocolError) as failed:
+        harness.give(reply)
+    assert failed.value.may_have_run
+
+
 def test_a_split_batch_keeps_its_order_and_mixed_accounts_are_rejected():
     harness = FlowHarness()
     harness.start(harness.calls.submit_many([ORDER_OF_ONE] * 1001))

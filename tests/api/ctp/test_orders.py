@@ -7,7 +7,7 @@ from decimal import Decimal
 import pytest
 
 from api.ctp.interface import table
-from qaexchange import NewOrder
+from qaexchange import NewOrder, TrioClient, Unauthenticated
 from tests.api.ctp.desk import Client, Desk
 from tests.api.exchange import COPPER
 from tests.node.exchange.driver import BUY, SELL
@@ -157,3 +157,16 @@ async def test_messages_use_the_words_of_ctp_and_are_not_cut(desk: Desk) -> None
     (failed,), (notice,) = await ada.rows("OnRtnOrder"), await ada.rows("OnRtnTradingNotice")
     assert failed["StatusMsg"].endswith("平今") and notice["FieldContent"].endswith("平今")
     assert "TradingDay 不能是" in (await ada.ask("ReqQrySettlementInfo", TradingDay="20261399"))[0].text
+
+
+async def test_an_order_that_may_have_run_ends_the_connection_without_an_error(desk: Desk, monkeypatch) -> None:
+    async def lost_and_then_rejected(*_: object, **__: object) -> None:
+        error = Unauthenticated("the token has expired")
+        error.after_unknown = True
+        raise error
+
+    monkeypatch.setattr(TrioClient, "place_conditional", lost_and_then_rejected)
+    client = await desk.logged_in()
+    client.insert(ContingentCondition="6", StopPrice=70_500.0)
+    await client.until(lambda: client.all("OnFrontDisconnected") or any(one.error for one in client.received))
+    assert [one.name for one in client.received if one.error] == []

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import pytest
 
+from consensus.errors import OutcomeUnknown
 from tests.api.diff.client import Client
 from tests.api.exchange import COPPER, Node
 
@@ -229,3 +230,17 @@ async def test_a_rejection_is_wholly_chinese(node: Node) -> None:
     async with Client.trader(node, "alice") as client:
         await client.insert("o", volume=1.5)
         assert (await client.order("o"))["last_msg"].endswith("：volume 1.5 不是整数手数")
+
+
+async def test_a_cancel_with_an_unknown_outcome_is_not_called_failed(node: Node, monkeypatch) -> None:
+    await node.add_trader("alice")
+    async with Client.trader(node, "alice") as alice:
+        await alice.insert("one")
+        await alice.order("one", "ALIVE")
+        propose = node.replica.propose
+        lose_result = lambda commands, done: propose(commands, lambda _: done(OutcomeUnknown("timed out")))  # noqa: E731
+        monkeypatch.setattr(node.replica, "propose", lose_result)
+        await alice.cancel("one")
+        notice = await alice.notified("结果未知")
+        assert notice["content"].startswith("撤单: ")
+        await alice.order("one", "FINISHED")

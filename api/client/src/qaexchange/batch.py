@@ -66,8 +66,14 @@ def cancel_many(
         named = {"request_id": f"{request_id}:{start}" if start else request_id} if request_id else {}
         body = encode({"account_id": account_id, "order_ids": part, **named})
         request = Request("POST", "/api/order/batch-cancel", asked, body, sent_id=request_id or "", mutating=True)
-        done = yield from caller.send(request)
-        rows = decode(done.data, _Rows, asked).results
+        try:
+            done = yield from caller.send(request)
+            rows = decode(done.data, _Rows, asked).results
+        except errors.ClientError as failure:
+            if not results:
+                raise
+            results += [failure] * len(part)  # raising it would deny the cancels of the earlier requests
+            continue
         if request_id:
             rows = yield from _resent(caller, request, rows)
         for order_id, row in zip(part, rows, strict=True):
@@ -83,15 +89,18 @@ def _resent(caller: Caller, request: Request, rows: list[_Row]) -> Flow[list[_Ro
         try:
             done = yield from caller.send(request)
         except errors.ClientError as failure:
-            if isinstance(failure, errors.OutcomeUnknown):
-                unknown = errors.ErrorBody(
-                    errors.OUTCOME_UNKNOWN, "OUTCOME_UNKNOWN", failure.message, outcome="unknown"
-                )
-                rows = [_Row(False, error=unknown) if row.transient else row for row in rows]
-            break
+            return _in_doubt(rows, failure.message) if failure.may_have_run else rows
+        if done.after_unknown:
+            rows = _in_doubt(rows, "an attempt got no response")
         again = decode(done.data, _Rows, request.asked).results
         rows = [new if old.is_superseded_by(new) else old for old, new in zip(rows, again, strict=True)]
     return rows
+
+
+def _in_doubt(rows: list[_Row], why: str) -> list[_Row]:
+    """Give the rows with a transient error an unknown outcome, after an attempt that may have executed them."""
+    unknown = errors.ErrorBody(errors.OUTCOME_UNKNOWN, "OUTCOME_UNKNOWN", why, outcome="unknown")
+    return [_Row(False, error=unknown) if row.transient else row for row in rows]
 
 
 def _cancelled(caller: Caller, goal: Cancel, row: _Row, after_unknown: bool) -> Flow[Result]:
@@ -136,6 +145,8 @@ class _Batch:
             body = encode({"account_id": self._account_id, "orders": terms})
             try:
                 done = yield from caller.send(Request("POST", "/api/order/batch", asked, body, mutating=True))
+                if done.after_unknown:
+                    self._unknown.update(self._todo)
                 self._take(decode(done.data, _Rows, asked).results, asked)
             except errors.ClientError as failure:
                 for index in self._todo:

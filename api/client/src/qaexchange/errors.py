@@ -33,6 +33,7 @@ NO_QUORUM: Final = 7002
 OUTCOME_UNKNOWN: Final = 7003
 TOO_MUCH_AT_ONCE: Final = 3010
 OVERLOADED: Final = 7004
+BAD_REQUEST: Final = 9003
 
 # Business error codes that the client uses to determine the outcome of an unanswered attempt.
 USERNAME_TAKEN: Final = 2008
@@ -113,10 +114,11 @@ class ClientError(Exception):
     def may_have_run(self) -> bool:
         """True if the command may have been executed in spite of this error.
 
-        After a lost response, only a rejection of a request with an idempotency key proves that it was not.
+        After a lost response, only a rejection of a request with an idempotency key proves that it was not. A response
+        that cannot be read proves nothing.
         """
         is_decision = isinstance(self, Rejected | NotFound) and bool(self.sent_id)
-        return isinstance(self, OutcomeUnknown) or (self.after_unknown and not is_decision)
+        return isinstance(self, OutcomeUnknown | ProtocolError) or (self.after_unknown and not is_decision)
 
 
 class Rejected(ClientError):

@@ -78,7 +78,10 @@ export async function call<T>(method: string, path: string, body?: object, beare
     const target = { url: leader.value, term: known, isTermCurrent: repeatable && known > 0, identity: identity.value }
     const timeout = isOrder && repeatable && !unknown ? FIRST_ORDER_ATTEMPT_MS : TIMEOUT_MS
     const response = await attempt(target, timeout, method, path, body, bearer)
-    if (response?.success) return response.data as T
+    if (response?.success) {
+      if (unknown && rowErrors(response.data).some((error) => !isDecision(error))) throw unknownOutcome()
+      return response.data as T
+    }
     let wait = 0
     if (response === undefined) {
       unknown = !isRead
@@ -104,8 +107,13 @@ export async function call<T>(method: string, path: string, body?: object, beare
   }
 }
 
+/** Return the errors of a batch's items. Other responses have none. */
+const rowErrors = (data: unknown): ErrorBody[] =>
+  (data as { results?: { error?: ErrorBody | null }[] } | null)?.results?.flatMap(({ error }) => error ?? []) ?? []
+
 /** Return true for a rejection by the trading rules. They would have answered a known key with its first result. */
-const isDecision = ({ code, outcome, retry }: ErrorBody) => code < 7000 && outcome === 'not_executed' && retry === 'no'
+const isDecision = ({ code, name, outcome, retry }: ErrorBody) =>
+  code < 7000 && name !== 'RIGHTS_ENDED' && outcome === 'not_executed' && retry === 'no'
 
 /**
  * Repeat a read for as long as the exchange is unreachable or busy, and pass each such error's message to `waiting`.
@@ -168,7 +176,8 @@ async function attempt(
     })
     term.value = Number(response.headers.get('X-Term') ?? term.value)
     noteIdentity(response.headers.get('X-Exchange-Identity'))
-    return (await response.json()) as Answer
+    const answer = (await response.json()) as Answer
+    return answer.success || answer.error.outcome ? answer : undefined // a proxy's own error can be JSON too
   } catch {
     return undefined
   } finally {

@@ -71,7 +71,7 @@ def run_with(
 
 @pytest.mark.timeout(600)
 def test_the_gateway_trades_in_the_vnpy_engine(tmp_path: Path) -> None:
-    run_with(PACKAGES, tmp_path, "vnpy_gateway.py")
+    run_with(PACKAGES, tmp_path, "vnpy_gateway.py gateway_outcomes.py")
 
 
 def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: Path) -> None:  # noqa: F811

@@ -103,8 +103,9 @@ test('an unknown outcome stays unknown until the exchange itself decides', async
     context.mock.method(Date, 'now', () => now + 60_000)
     return refusal(7001, 'NOT_LEADER', 'after_ms')
   }
-  for (const first of [lost, () => refusal(7003, 'OUTCOME_UNKNOWN', 'same_id', 'unknown')]) {
-    for (const last of [late, () => refusal(9006, 'PERMISSION_DENIED')]) {
+  for (const first of [lost, () => reply({ message: 'Bad gateway' }), () => refusal(7003, 'OUTCOME_UNKNOWN', 'same_id', 'unknown')]) {
+    const busyRow = () => success({ results: [{ error: { code: 7004, outcome: 'not_executed', retry: 'after_ms' } }] })
+    for (const last of [late, busyRow, () => refusal(9006, 'PERMISSION_DENIED'), () => refusal(2030, 'RIGHTS_ENDED')]) {
       cluster(Object, first, last)
       await assert.rejects(order(), isUnknown)
     }

@@ -17,12 +17,13 @@ from itertools import chain
 from typing import Any, Final
 
 import trio
+from msgspec.structs import replace
 from vnpy.trader.constant import Direction, Exchange, Offset, OrderType, Status
 from vnpy.trader.gateway import BaseGateway
 from vnpy.trader.object import OrderData, OrderRequest, TradeData
 
 from qaexchange import models as m
-from qaexchange.errors import ClientError, NotFound, OutcomeUnknown
+from qaexchange.errors import BadRequest, ClientError, NotFound, Rejected
 from qaexchange.rest import TrioClient
 from qaexchange.vnpy import translation
 from qaexchange.websocket.ticket import Ticket
@@ -32,6 +33,9 @@ PAGE: Final = 200  # maximum page size
 STOPS_S: Final = 2.0  # polling interval: no event reports a conditional order that changes or ends without triggering
 RETRY_S: Final = 1.0
 REVERSIBLE_MAX: Final = 1_000  # as many trades as the exchange lists for an account
+PAST_NS: Final = 1  # a deadline that has always passed
+LOST: Final = "the order did not reach the exchange"
+_FINAL: Final = (Rejected, NotFound, BadRequest)  # errors that every attempt with the same key gets
 
 
 @dataclass(eq=False)
@@ -187,6 +191,9 @@ class Blotter:
         entry.answered.set()
         if not order.alive:
             del self._live[orderid]
+        if entry.asked is not None and order.cancel_reason == "deadline_passed":  # the copy of `_block_lost_order`
+            reject(self._gateway, entry.asked, LOST)
+            return orderid
         data = translation.order(order, orderid, self._gateway.gateway_name)
         if entry.asked is not None:
             data.type, data.reference = entry.asked.type, entry.asked.reference
@@ -227,27 +234,44 @@ class Blotter:
 
     async def _answer(self, entry: Entry, order: OrderData, ticket: Ticket) -> None:
         (result,) = await ticket.wait()
-        if isinstance(result, OutcomeUnknown):
-            await self._reconcile(entry, order)
+        if isinstance(result, ClientError) and result.may_have_run:
+            await self._reconcile(entry, order, ticket.requests[0])
         elif isinstance(result, ClientError):
             self._reject(order, result)
         else:
             entry.order_id = result.order_id
             entry.answered.set()
 
-    async def _reconcile(self, entry: Entry, order: OrderData) -> None:
-        """Look up an order that got no response, retrying until the exchange confirms or denies that it exists."""
+    async def _reconcile(self, entry: Entry, order: OrderData, sent: m.NewOrder) -> None:
+        """Look up an order that got no response, retrying until the exchange has it or can no longer accept it."""
         self._gateway.write_log(f"No response for order {order.orderid}; checking its status")
+        is_blocked = False
         while not entry.answered.is_set():
             try:
                 found = await self._client.order_by_client_id(self._account_id, order.orderid)
             except NotFound:
-                self._reject(order, "the order did not reach the exchange")
+                if is_blocked:
+                    self._reject(order, LOST)
+                else:
+                    is_blocked = await self._block_lost_order(sent)
             except ClientError:
                 await trio.sleep(RETRY_S)
             else:
                 entry.order_id = found.order_id
                 entry.answered.set()
+
+    async def _block_lost_order(self, sent: m.NewOrder) -> bool:
+        """Use up the key of an order that may still be on its way, with a copy that cannot trade. Whichever arrives
+        first counts. Return False if the exchange did not answer.
+        """
+        try:
+            await self._client.submit(replace(sent, deadline_ns=PAST_NS))
+        except _FINAL:
+            pass
+        except ClientError:
+            await trio.sleep(RETRY_S)
+            return False
+        return True
 
     async def _cancel(self, entry: Entry, orderid: str) -> None:
         await entry.answered.wait()
@@ -263,7 +287,8 @@ class Blotter:
             else:
                 await self._socket.cancel(self._account_id, entry.order_id)
         except ClientError as error:
-            self._gateway.write_log(f"Cannot cancel order {orderid}: {format_error(error)}")
+            verdict = "No response to the cancel of" if error.may_have_run else "Cannot cancel"
+            self._gateway.write_log(f"{verdict} order {orderid}: {format_error(error)}")
 
     async def _place_stop(self, entry: Entry, order: OrderData, request: OrderRequest) -> None:
         buys = request.direction is Direction.LONG
@@ -295,10 +320,14 @@ class Blotter:
 
     async def _until_known(self, ask: Callable[[], Awaitable[m.ConditionalOrder]]) -> m.ConditionalOrder:
         """Retry a request until its outcome is known. Its idempotency key prevents duplicates."""
+        may_have_run = False
         while True:
             try:
                 return await ask()
-            except OutcomeUnknown:
+            except ClientError as error:
+                may_have_run |= error.may_have_run
+                if not may_have_run or isinstance(error, _FINAL):
+                    raise
                 await trio.sleep(RETRY_S)
 
     async def _poll_stops(self) -> None:

@@ -78,6 +78,7 @@ class Link:
         self._now = trio.lowlevel.current_clock().current_time  # `trio.current_time`, in one call instead of three
         self.received_at = self._now()  # time of the last bytes received, including pongs
         self.spoke_at = self.received_at  # time of the last message received
+        self.largest_bytes = 0  # of the messages sent
         self.traces = False  # the node accepts `traceparent` in orders
         self.request_ids = False  # the node accepts `request_id` in cancels and modifications
         self.packed = False  # the node accepts `packed_orders`
@@ -91,6 +92,8 @@ class Link:
             raise LinkLost("the connection is closing")
         if self._deferred is not None:
             self._run_deferred()
+        if len(message) > self.largest_bytes:
+            self.largest_bytes = len(message)
         data = masked(self._opcode, message)
         if at_once and not (self._outbox or self._writing):
             written = self._write(data)

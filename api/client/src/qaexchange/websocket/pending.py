@@ -8,6 +8,7 @@ opened in `reconnect`.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -64,6 +65,7 @@ class PendingRequests:
         self._nursery: trio.Nursery | None = None
         self._link: Link | None = None
         self._merger: FrameMerger | None = None  # set if the current connection reads packed frames
+        self._has_abandoned = False  # a frame on this connection passed its deadline, and its reply may still come
         self._now: Callable[[], float] = trio.current_time
         self._factory = TicketFactory(session.new_id, form, frame_bytes_max)
         self._tickets: dict[int, Ticket] = {}  # all unfinished tickets, in `begin` order
@@ -145,6 +147,7 @@ class PendingRequests:
     def connect(self, link: Link) -> None:
         """Start using a new connection, and send all unanswered requests in their original order."""
         self._link = link
+        self._has_abandoned = False
         self._merger = FrameMerger(link, self._form, self._frame_bytes_max) if link.packed else None
         self.trouble.clear()
         for ticket in list(self._tickets.values()):
@@ -161,12 +164,16 @@ class PendingRequests:
     def refuse_largest(self) -> None:
         """Fail the largest unanswered batch of requests after the node closed the connection over an oversized frame.
 
-        Otherwise the batch would be resent forever.
+        Otherwise the batch would be resent forever. Only the connection's largest message is certain to be too large.
         """
-        if self._sent:
-            ticket = max(self._sent.values(), key=lambda each: len(each.frame()))
-            why = f"the node rejected a frame of {len(ticket.frame())} bytes as too large; lower frame_bytes_max"
-            self._resolve_all(ticket, lambda index: ticket.failure(index, errors.BadRequest, why))
+        link = self._link
+        if link is None:
+            return
+        why = f"the node rejected a frame of {link.largest_bytes} bytes as too large; lower frame_bytes_max"
+        for ticket in list(self._sent.values()):
+            frame = ticket.frame(traced=link.traces, with_ids=link.request_ids, packed=link.packed)
+            if len(frame) == link.largest_bytes:
+                self._resolve_all(ticket, partial(ticket.failure, kind=errors.BadRequest, why=why))
 
     def overdue(self, now: float) -> float:
         """Fail the requests that are past their deadline.
@@ -306,12 +313,14 @@ class PendingRequests:
         self._finish(ticket, now)
 
     def failed_frame(self, message: wire.Failure) -> None:
-        """Handle an error reply that has no request id.
+        """Handle an error that names no unanswered request.
 
-        Raises LinkLost unless exactly one frame is unanswered, because the error cannot be matched otherwise.
+        Raises LinkLost unless it is a parse error that can only belong to one frame. Other errors say why the node
+        closes the socket, and nothing about the requests in flight.
         """
-        body = message.error or errors.ErrorBody(9003, "BAD_MESSAGE", "the node rejected a frame")
-        if len(self._sent) != 1:
+        body = message.error or errors.ErrorBody(errors.BAD_REQUEST, "BAD_MESSAGE", "the node rejected a frame")
+        is_reply = message.id is None and body.code == errors.BAD_REQUEST
+        if not is_reply or len(self._sent) != 1 or self._has_abandoned:
             raise LinkLost(f"the node rejected a frame: {body.message}")
         (ticket,) = self._sent.values()
         self._resolve_all(ticket, lambda index: ticket.refusal(index, body))
@@ -415,6 +424,7 @@ class PendingRequests:
             return ticket.failure(index, errors.OutcomeUnknown if unknown else kind, why)
 
         self._factory.restart_ids()  # the caller may retry with the same ids
+        self._has_abandoned |= ticket.sent_at is not None
         self._resolve_all(ticket, verdict)
 
     def _resolve_all(self, ticket: Ticket, verdict: Callable[[int], errors.ClientError]) -> None:

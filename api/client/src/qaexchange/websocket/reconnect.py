@@ -363,6 +363,8 @@ class ReconnectingSocket:
         if lost.code == CLOSE_REVOKED and KEY_FORM.fullmatch(self._client.session.token or ""):
             return  # a key survives a change of roles; if it was revoked, the next connection says so
         if not self._client.session.can_log_in:
+            if lost.code == CLOSE_UNAUTHENTICATED and self.url and not self._failures:
+                return  # the program may have set a new token; if not, the next connection says what is wrong
             raise errors.Unauthenticated(str(lost), asked="authenticate on the trading socket")
         try:
             await self._client.relogin()

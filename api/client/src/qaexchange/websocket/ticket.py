@@ -204,7 +204,9 @@ class Ticket:
     def failure(self, index: int, kind: type[ClientError], why: str) -> ClientError:
         """Build an exception for a failure detected by the client."""
         asked, sent_id = self._asked(index)
-        return kind(why, asked=asked, sent_id=sent_id)
+        error = kind(why, asked=asked, sent_id=sent_id)
+        error.after_unknown = index in self.unknown and not isinstance(self.requests[index], Query)
+        return error
 
     def finish(self, now: float) -> None:
         """Record the latency and wake the tasks that wait."""

@@ -96,10 +96,19 @@ class TradingSocket:
 
     async def send_many(self, requests: Sequence[OrderRequest], *, timeout_s: float | None = None) -> list[Any]:
         """Execute a mix of orders, cancels and modifications in sequence, and return a result or an error for each."""
+        tickets: list[Ticket] = []
+        failure: errors.ClientError | None = None
+        try:
+            for part in self._pending.split(requests):
+                tickets.append(await self.begin(part, timeout_s=timeout_s))  # noqa: PERF401 (an error keeps the others)
+        except errors.ClientError as error:
+            if not tickets:
+                raise
+            failure = error  # it applies only to the requests that were not sent
         results: list[Any] = []
-        for ticket in [await self.begin(part, timeout_s=timeout_s) for part in self._pending.split(requests)]:
+        for ticket in tickets:
             results += await ticket.wait()
-        return results
+        return results + [failure] * (len(requests) - len(results))
 
     async def begin(self, requests: Sequence[OrderRequest], *, timeout_s: float | None = None) -> Ticket:
         """Send one frame of requests without waiting for the results, which `Ticket.wait` returns.

@@ -144,7 +144,7 @@ class SubscribeResponse(Response, tag="subscribe_response"):
 
 
 class Failure(Response, tag="error"):
-    """The node's reply to an invalid request. If it has no request id, it applies to all requests in the frame."""
+    """The node's reply to an invalid request or frame, or its reason for closing the socket."""
 
 
 class Pong(Message, tag="pong"):
