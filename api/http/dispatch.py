@@ -35,6 +35,7 @@ from api.limits.defaults import LEADER_WAIT_S
 from api.monitoring.health import passes_transfers_on, staleness_ms
 from api.ports import Trace
 from api.queries import history_pages
+from api.rest.idempotency_header import with_keys
 from api.rest.route import JSON, Access, Call, Result, Route
 from api.schemas import big_integers
 from api.schemas.encoding import encode
@@ -279,6 +280,8 @@ async def _serve(
     principal, member = (None, caller) if isinstance(caller, str) else (caller, "")
     sent = request.body or (b"{}" if route.takes_empty_body() else b"")
     body = route.read_body(sent) if route.read_body is not None else None
+    if request.idempotency_key:
+        query, body = with_keys(request.idempotency_key, route, path, query, body, services.context.machine.rules)
     history_pages.begin_request(principal)
     if route.access is Access.READ:  # the response reflects at least this index
         headers["X-Applied-Index"] = str(services.context.machine.index)
@@ -294,7 +297,6 @@ async def _serve(
         request.client,
         request.authorization,
         trace,
-        bool(request.idempotency_key),
     )
     administrator = principal is not None and principal.may(request_cost.EXEMPT_PERMISSION)
     holder = principal.user_id if principal is not None else member or request.address

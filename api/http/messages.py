@@ -29,7 +29,7 @@ class HttpRequest:
     traceparent: str = ""  # the W3C trace context
     forwarded_client: str | None = None  # the header of `api.identity.forwarded`: another node forwarded the request
     accept_encoding: str = ""
-    idempotency_key: str = ""  # this header is not supported, and only causes a warning
+    idempotency_key: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,7 +55,7 @@ def cors_headers(services: Services, origin: str, host: str) -> dict[str, str]:
         return {"Vary": "Origin"}
     return {
         "Access-Control-Allow-Origin": origin,
-        "Access-Control-Allow-Headers": "Authorization, Content-Type, Traceparent, X-Request-Id",
+        "Access-Control-Allow-Headers": "Authorization, Content-Type, Idempotency-Key, Traceparent, X-Request-Id",
         "Access-Control-Allow-Methods": "GET, POST, PUT, DELETE",
         "Access-Control-Expose-Headers": _READABLE,
         "Access-Control-Max-Age": "600",

@@ -68,7 +68,6 @@ class Call:
     client: str = ""  # the client program's name
     authorization: str | None = None  # the raw header, which is not verified on a public route
     trace: Trace | None = None
-    has_idempotency_header: bool = False
 
     @property
     def principal(self) -> Principal:

@@ -16,6 +16,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from api.errors import CATALOGUE, REDIRECT_HINT, ErrorBody
+from api.rest import idempotency_header
 from api.rest.route import JSON, Access, Route
 from api.schemas.trading import UNITS_MAX, Query, Units
 from api.spec.common_fields import IN_PATHS
@@ -35,6 +36,14 @@ VERSION: Final = RELEASE
 REFERENCE: Final = "#/components/schemas/{name}"
 NULL: Final = {"const": None}  # for `type: null`, OpenAPI Generator emits code that does not compile
 _PATH_PARAMETER: Final = re.compile(r"<([a-z_]+)>")
+_KEY_HEADER: Final = {
+    "name": idempotency_header.HEADER,
+    "in": "header",
+    "required": False,
+    "description": "A new value for each request that you mean to run, and the same for its retries. It stands in for "
+    "a missing `client_order_id` or `request_id`.",
+    "schema": {"type": "string"},
+}
 _ERRORS: Final = {
     400: "The request is malformed. The message names the field and the value.",
     401: "Credentials are missing or invalid.",
@@ -191,6 +200,8 @@ def _operation(
         "parameters": [*_path_parameters(route.path), *_query_parameters(route, components)],
         "responses": _responses(route, answered.get((route.method, route.path), {})),
     }
+    if idempotency_header.takes_key(route):
+        operation["parameters"].append(_KEY_HEADER)
     operation["security"] = [] if route.allow.public else [{"token": []}]
     if route.read_body is not None:
         schema = {"$ref": REFERENCE.format(name=route.read_body.kind.__name__)}
@@ -440,7 +451,8 @@ codes.
 **The leader** serves requests. Other nodes forward them, or return 421 with its address. `GET /api/cluster` names it.
 
 **Retries.** If a route lists `client_order_id` or `request_id`, that is an idempotency key. A retry with the same key
-returns the original result, even after a failover. Other routes reject these fields.
+returns the original result, even after a failover. These routes also take an `Idempotency-Key` header instead. Other
+routes reject the fields, and ignore the header.
 
 **Units.** Prices, money and ratios are exact decimals. Money is in yuan, volumes are in lots, and a rate of 0.12 is
 12%. Times are integer nanoseconds, which JavaScript rounds; use `big_integers=text` to get strings for `BigInt`.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final
 
 from api.commands import liquidation_warnings
 from api.commands.repeated_cash import Movement, about_earlier_adjustment
@@ -11,10 +10,6 @@ from api.identity.permissions import P
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result
 from node.exchange.commands import Command
-
-IGNORED_HEADER: Final = (
-    "the Idempotency-Key header is ignored, so a retry moves the money again. Send the key as request_id in the body"
-)
 
 
 async def move_cash(
@@ -32,8 +27,6 @@ async def move_cash(
         warnings.clear()
     elif result.receipt is not None and (late := liquidation_warnings.after_cash(machine, command)) not in warnings:
         warnings.append(late)
-    if call.has_idempotency_header and not command.request_id:
-        warnings.append(IGNORED_HEADER)
     if is_cashier:
         log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
         repeat = cashiers.warning(machine, command, log_index) or about_earlier_adjustment(machine, command, log_index)

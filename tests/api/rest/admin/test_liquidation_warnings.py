@@ -133,13 +133,6 @@ async def test_terms_that_keep_the_margins_scan_no_accounts(office, monkeypatch)
     assert not await warning(office.put(TERMS, json={"volume_max": 77}))
 
 
-async def test_a_key_in_the_header_alone_warns(office):
-    body, headers = {"account_id": office.thin, "amount": 1}, {"Idempotency-Key": "slip-1"}
-    assert "request_id" in await warning(office.post("/admin/deposit", json=body, headers=headers))
-    assert not await warning(office.post("/admin/deposit", json=body | {"request_id": "slip-1"}, headers=headers))
-    assert not await warning(office.post("/admin/deposit", json=body))
-
-
 async def test_the_riskiest_account_comes_first_across_pages(office):
     names = []
     for page in (1, 2, 3):

@@ -1,0 +1,69 @@
+"""Derives a write's idempotency key from its `Idempotency-Key` header.
+
+The key is a digest of the header and the request, so the same header on another request is simply another key. The
+request counts as it was sent: a product code stays the same when its main contract rolls.
+
+Every node and release must derive the same key. The digest therefore omits fields that have their default value, and
+its format must never change.
+"""
+
+from __future__ import annotations
+
+import json
+from hashlib import blake2b
+from typing import Any, Final
+
+import msgspec
+from msgspec.structs import replace
+
+from api.rest.route import Access, Route
+from api.schemas.trading import Batch, IdempotentQuery, ModifyConditional
+from node.exchange.levels.rules import Rules
+
+HEADER: Final = "Idempotency-Key"
+_KEY_FIELDS: Final = ("client_order_id", "request_id")
+
+
+def takes_key(route: Route) -> bool:
+    """Return True if a route's request, or each order in it, has a field for an idempotency key."""
+    body_type = route.read_body.kind if route.read_body is not None else None
+    has_field = body_type is Batch or _key_field(body_type) or _key_field(route.query)
+    return route.access is Access.WRITE and bool(has_field)
+
+
+def with_keys(header: str, route: Route, path: dict[str, str], query: Any, body: Any, rules: Rules) -> tuple[Any, Any]:
+    """Return a request's parsed query and body, with a derived key wherever the client sent none."""
+    is_dry_run = getattr(query, "dry_run", False) or getattr(body, "dry_run", False)
+    changes_conditional = isinstance(query, IdempotentQuery) or isinstance(body, ModifyConditional)
+    if not takes_key(route) or is_dry_run or (changes_conditional and not rules.idempotent_cancels):
+        return query, body
+    request = [header, route.method, route.path, path, _given_fields(body)]
+    key = blake2b(json.dumps(request, sort_keys=True, default=str).encode(), digest_size=16).hexdigest()
+    if isinstance(body, Batch):
+        orders = [_with_key(order, f"{key}:{index}") for index, order in enumerate(body.orders)]
+        return query, replace(body, orders=orders)
+    return _with_key(query, key), _with_key(body, key)
+
+
+def _key_field(kind: Any) -> str:
+    fields = getattr(kind, "__struct_fields__", ())
+    return next((name for name in _KEY_FIELDS if name in fields), "")
+
+
+def _with_key(part: Any, key: str) -> Any:
+    name = _key_field(part)
+    return replace(part, **{name: key}) if name and not getattr(part, name) else part
+
+
+def _given_fields(value: Any) -> Any:
+    """Convert a parsed body to plain values, without defaults and passwords. The log keeps the key, and a fast digest
+    of a password could be used to guess it.
+    """
+    if isinstance(value, list):
+        return list(map(_given_fields, value))
+    if not isinstance(value, msgspec.Struct):
+        return value
+    names = value.__struct_fields__
+    defaults = dict(zip(reversed(names), reversed(value.__struct_defaults__), strict=False))
+    given = {name: getattr(value, name) for name in names if not name.endswith("password")}
+    return {name: _given_fields(item) for name, item in given.items() if name not in defaults or item != defaults[name]}

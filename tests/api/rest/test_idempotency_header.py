@@ -1,0 +1,201 @@
+"""The same `Idempotency-Key` header with the same request runs once, and a repeat returns the first result."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from api.rest import ROUTES
+from api.rest.idempotency_header import takes_key, with_keys
+from api.schemas.encoding import encode
+from api.schemas.trading import read_query
+from api.settings import Bank
+from api.spec.examples import example_of
+from consensus.errors import NotLeader
+from node.exchange.commands import PlaceOrder, RaiseRules
+from node.exchange.levels.rules import LEVELS, NEWEST
+from node.exchange.types import Role
+from tests.api.exchange import COPPER, PASSWORD, YUAN, client, conditional, exchange, order
+from tests.node.exchange.driver import BUY, OPEN, SELL, copper
+
+SAME = {"Idempotency-Key": "8e03978e-40d5-43e8-bc93-6894a57f9324"}
+KEYED = [route for route in ROUTES if takes_key(route)]
+
+
+def writes(account):
+    """Return requests that are valid in this order, for an administrator who holds three lots."""
+    mine = {"account_id": account}
+    resting = order(account, price=69_000)
+    terms = {name: value for name, value in resting.items() if name != "account_id"}
+    return [
+        ("POST", "/api/auth/register", {"username": "eve", "password": PASSWORD}),
+        ("POST", "/admin/users", {"username": "grace", "password": PASSWORD, "roles": ["Trader"]}),
+        ("POST", "/api/account/open", {"account_name": "second", "init_cash": 500}),
+        ("POST", "/api/account/deposit", mine | {"amount": 100}),
+        ("POST", "/api/account/withdraw", mine | {"amount": 100}),
+        ("POST", "/api/account/transfer", mine | {"bank_id": "icbc", "amount": 100}),
+        ("POST", "/admin/deposit", mine | {"amount": 100}),
+        ("POST", "/admin/withdraw", mine | {"amount": 100}),
+        ("POST", "/admin/corrections/cash", mine | {"amount": 100, "reason": "a fee"}),
+        ("POST", "/admin/announcements", {"title": "Fees", "content": "They rise."}),
+        ("POST", "/admin/contests", {"name": "Cup", "capital": 1_000}),
+        ("POST", "/api/order/submit", resting),
+        ("POST", "/api/order/batch", mine | {"orders": [terms, terms, terms]}),
+        ("PUT", "/api/order/modify/O0000000003", mine | {"price": 69_010}),
+        ("POST", "/api/order/cancel", mine | {"order_id": 3}),
+        ("POST", "/api/order/batch-cancel", mine | {"order_ids": [4, 5]}),
+        ("POST", "/api/order/conditional", conditional(account)),
+        ("PUT", "/api/order/conditional/C0000000001", {"volume": 2}),
+        ("DELETE", "/api/order/conditional/C0000000001", None),
+        ("POST", "/api/order/bracket", resting | {"stop_loss": 68_000}),
+        ("POST", "/api/order/bracket/attach", mine | {"instrument_id": "cu", "side": "LONG", "stop_loss": 68_000}),
+        ("POST", "/api/order/cancel-all", mine),
+        ("POST", "/admin/corrections/cancel", mine | {"reason": "a runaway program"}),
+        ("POST", "/admin/corrections/bust", {"instrument_id": COPPER, "trade_id": "T0000000001", "reason": "a typo"}),
+    ]
+
+
+async def holder(node, level=NEWEST.level):
+    for rules in LEVELS[node.machine.rules.level : level]:
+        await node.apply(RaiseRules(rules.level))
+    root, account = await node.add_trader("root", role=Role.ADMIN | Role.TRADER)
+    _, other = await node.add_trader("other")
+    await node.apply(PlaceOrder(other, COPPER, SELL, OPEN, 3, 0, 7_000))
+    await node.apply(PlaceOrder(account, COPPER, BUY, OPEN, 3, 0, 7_000))
+    return root, account
+
+
+def open_exchange(folder, count=1, **settings):
+    return exchange(folder, count, banks=(Bank(id="icbc", name="ICBC"),), **settings)
+
+
+@pytest.mark.usefixtures("server")
+async def test_a_repeat_gets_the_receipt_of_the_first_request(tmp_path):
+    async with open_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        root, account = await holder(node)
+        async with client(node, root) as http:
+            for method, path, body in writes(account):
+                first = await http.request(method, path, json=body, headers=SAME)
+                assert first.status_code == 200 and '"repeated":true' not in first.text, (path, first.text)
+                reordered = body and dict(reversed(body.items()))
+                again = await http.request(method, f"{path}?redirect=true", json=reordered, headers=SAME)
+                assert again.json()["receipt"] == first.json()["receipt"], (path, again.text)
+    assert node.machine.order_count == 2 + 5
+    assert len(node.machine.users[root].accounts) == 2
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("level", [1, 4, 6, 7])
+async def test_the_header_makes_no_request_fail_at_an_earlier_rules_level(tmp_path, level):
+    statuses = []
+    for headers in ({}, SAME):
+        async with open_exchange(tmp_path / str(len(headers))) as cluster:
+            node = await cluster.leader()
+            root, account = await holder(node, level)
+            async with client(node, root) as http:
+                sent = [await http.request(*write[:2], json=write[2], headers=headers) for write in writes(account)]
+        statuses.append({(one.request.method, one.url.path): one.status_code for one in sent})
+    assert statuses[0] == statuses[1]
+
+
+async def test_another_header_request_or_key_runs_again_and_a_dry_run_uses_up_nothing(node):
+    root, account = await holder(node)
+    body = {"account_id": account, "amount": 1, "reason": "a fee"}
+    before = node.machine.accounts[account].marked_balance()
+    requests = [
+        (body | {"dry_run": True}, SAME),
+        (body, SAME),
+        (body | {"amount": 10}, SAME),
+        (body, {"Idempotency-Key": "another"}),
+        (body, {}),
+        (body | {"request_id": "own"}, SAME),
+        (body | {"request_id": "own"}, {"Idempotency-Key": "a third"}),
+        (body | {"amount": 1.0, "dry_run": False}, SAME),
+    ]
+    booked = []
+    async with client(node, root) as http:
+        for sent, headers in requests:
+            assert (await http.post("/admin/corrections/cash", json=sent, headers=headers)).status_code == 200
+            booked.append((node.machine.accounts[account].marked_balance() - before) // YUAN)
+    assert booked == [0, 1, 11, 12, 13, 14, 14, 14]
+
+
+async def test_a_repeat_after_a_roll_stays_with_its_contract(node):
+    await node.apply(replace(copper(), instrument_id="SHFE.cu2702"))
+    root, account = await node.add_trader("root")
+    _, other = await node.add_trader("other")
+    body = order(account, instrument_id="cu", price=69_000)
+    async with client(node, root) as http:
+        first = (await http.post("/api/order/submit", json=body, headers=SAME)).json()["data"]
+        await node.apply(PlaceOrder(other, "SHFE.cu2702", SELL, OPEN, 1, 0, 7_000))
+        await node.apply(PlaceOrder(account, "SHFE.cu2702", BUY, OPEN, 1, 0, 7_000))
+        again = (await http.post("/api/order/submit", json=body, headers=SAME)).json()["data"]
+        unkeyed = (await http.post("/api/order/submit", json=body)).json()["data"]
+    assert (again["order_id"], again["client_order_id"]) == (first["order_id"], first["client_order_id"])
+    assert [one["instrument_id"] for one in (first, again, unkeyed)] == [COPPER, COPPER, "SHFE.cu2702"]
+
+
+@pytest.mark.integration
+async def test_a_repeat_through_a_follower_after_a_failover_runs_nothing(tmp_path):
+    async with open_exchange(tmp_path, 3, forward_to_leader=True) as cluster:
+        old = await cluster.leader()
+        root, account = await holder(old)
+        body = order(account, price=69_000)
+        async with client(old, root) as http:
+            first = (await http.post("/api/order/submit", json=body, headers=SAME)).json()
+        await cluster.stop(old.name)
+        (follower,) = await cluster.followers()
+        async with client(follower, root) as http:
+            again = (await http.post("/api/order/submit", json=body, headers=SAME)).json()
+    assert (again["receipt"], again["data"]["repeated"]) == (first["receipt"], True)
+
+
+async def test_an_opened_account_is_not_denied_if_its_deposit_fails(node, monkeypatch):
+    root, _ = await holder(node)
+    submit, failures = node.replica.submit, [NotLeader(None, 1), None]
+
+    async def fail_second(commands):
+        if failures and (failure := failures.pop()):
+            raise failure
+        return await submit(commands)
+
+    monkeypatch.setattr(node.replica, "submit", fail_second)
+    body = {"account_name": "second", "init_cash": 500}
+    async with client(node, root) as http:
+        assert (await http.post("/api/account/open", json=body, headers=SAME)).json()["error"]["outcome"] == "unknown"
+        opened = (await http.post("/api/account/open", json=body, headers=SAME)).json()["data"]
+    assert len(node.machine.users[root].accounts) == 2
+    assert node.machine.accounts[opened["account_id"]].marked_balance() == 500 * YUAN
+
+
+def keys_of(route, sent):
+    body = route.read_body(encode(sent)) if route.read_body else None
+    query, body = with_keys("one", route, {}, read_query(route.query, {}), body, NEWEST)
+    parts = getattr(body, "orders", [body or query])
+    return [getattr(part, "client_order_id", "") or part.request_id for part in parts]
+
+
+@pytest.mark.parametrize("route", KEYED, ids=lambda route: f"{route.method} {route.path}")
+def test_every_route_gets_distinct_keys_that_reveal_no_password(route):
+    sent = example_of(route.path, route.read_body.kind) if route.read_body else {}
+    sent = {name: value for name, value in sent.items() if name != "dry_run"}
+    keys = keys_of(route, sent)
+    assert all(keys) and len(set(keys)) == len(keys)
+    secrets = [name for name in route.read_body.kind.__struct_fields__ if "pass" in name] if sent else []
+    assert keys_of(route, sent | dict.fromkeys(secrets, "battery staple")) == keys
+
+
+def test_the_key_is_the_same_in_every_release():
+    (route,) = [route for route in KEYED if route.path == "/api/order/submit"]
+    assert keys_of(route, order("ACC_00000001")) == ["facd7c80bb71cb54c17503336d5a7c02"]
+
+
+async def test_openapi_and_cors_name_the_header(node):
+    async with client(node) as http:
+        paths = (await http.get("/openapi.json")).json()["paths"]
+        preflight = await http.options("/api/order/submit", headers={"Origin": node.url})
+    operations = [operation for methods in paths.values() for operation in methods.values()]
+    with_header = [one for one in operations if "Idempotency-Key" in [each["name"] for each in one["parameters"]]]
+    assert len(with_header) == len(KEYED) and paths["/api/order/batch"]["post"] in with_header
+    assert "Idempotency-Key" in preflight.headers["Access-Control-Allow-Headers"]
