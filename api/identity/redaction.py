@@ -22,7 +22,10 @@ CREDENTIAL: Final = re.compile(
 )
 # A key's last 40 characters, which CTP programs send as the password. It has no prefix, so only a whole word counts.
 # Polars needs the same pattern for JSON text and has no lookaround, so a match includes the characters around the word.
-CTP_PASSWORD: Final = re.compile(r"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{7}_)[A-Za-z0-9_-]{32}($|[^A-Za-z0-9_-])")
+# If the last 32 characters are all hexadecimal, the word is a reference such as CUSTOMER_UUID. Each alternative of
+# `_SECRET` has the first other character in another place.
+_SECRET: Final = "|".join(f"[0-9A-Fa-f]{{{at}}}[G-Zg-z_-][A-Za-z0-9_-]{{{31 - at}}}" for at in range(32))
+CTP_PASSWORD: Final = re.compile(rf"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{{7}}_)(?:{_SECRET})($|[^A-Za-z0-9_-])")
 # These must match exactly in later requests.
 _KEPT_FIELDS: Final = frozenset({"request_id", "username", *SECRET_FIELDS})
 

@@ -18,7 +18,8 @@ Frame = TypeVar("Frame", pl.DataFrame, pl.LazyFrame)
 CREDENTIAL: Final = (
     r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
 )
-CTP_PASSWORD: Final = r"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{7}_)[A-Za-z0-9_-]{32}($|[^A-Za-z0-9_-])"  # noqa: S105
+_SECRET: Final = "|".join(f"[0-9A-Fa-f]{{{at}}}[G-Zg-z_-][A-Za-z0-9_-]{{{31 - at}}}" for at in range(32))
+CTP_PASSWORD: Final = rf"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{{7}}_)(?:{_SECRET})($|[^A-Za-z0-9_-])"
 
 
 def redact_rows(table: Table, rows: Frame) -> Frame:

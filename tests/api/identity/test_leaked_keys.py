@@ -164,6 +164,10 @@ def test_a_ctp_password_is_redacted_only_as_a_whole_word():
     for _ in range(300):
         secret = api_keys.make("U00000007", rng.randbytes).text[-40:]
         near_misses = [secret[1:], secret[:-1], f"a{secret}", f"{secret}-", f"g{secret[1:]}", rng.randbytes(20).hex()]
+        digest, at = rng.randbytes(16).hex(), rng.randrange(32)
+        near_misses += [f"2027001_{digest}", f"2027001_{digest.upper()}"]
+        if rng.random() < 0.3:  # one character that is not hexadecimal is enough
+            secret = secret[:8] + digest[:at] + rng.choice("gZ_-") + digest[at + 1 :]
         words = rng.choices([secret] * 6 + near_misses, k=rng.randint(1, 6))
         between = rng.choice(' ,"\n密')
         texts.append(between.join(words))
