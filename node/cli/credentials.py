@@ -10,6 +10,7 @@ It then needs that file only for a saved login, or for the cluster's own CA.
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import ssl
 import sys
@@ -197,7 +198,11 @@ def _piped() -> str:
     """Return the next line of piped input, or an empty string if there is none."""
     if sys.stdin is None or sys.stdin.isatty() or sys.stdin.closed:
         return ""
-    return sys.stdin.readline().rstrip("\r\n")
+    try:
+        return sys.stdin.readline().rstrip("\r\n")
+    except OSError:  # `nohup` makes standard input unreadable
+        sys.stdin = io.StringIO()  # so that a prompt finds no input either
+        return ""
 
 
 def path_of(config: ClusterConfig) -> Path:

@@ -148,7 +148,7 @@ def roster(
 ) -> Any:
     """Add the people in a roster file to a contest, and save new users' passwords. A rerun adds only new people.
 
-    On a terminal, a roster that renames an entrant or may enter one twice needs confirmation.
+    If you type the command, a roster that renames an entrant or may enter one twice needs confirmation.
     """
     contest_id = _find(client, contest).contest_id
     read = _read(client, contest_id, table)
