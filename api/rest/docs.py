@@ -40,16 +40,44 @@ _PAGE: Final = b"""<!doctype html>
 </html>
 """
 _START: Final = b"""const base = new URL(".", location.href).href.slice(0, -1); // behind a proxy it may have a path
-fetch("openapi.json").then((response) => response.json()).then((spec) => SwaggerUIBundle({
-  spec: { ...spec, servers: [{ url: base }] },
-  dom_id: "#ui",
-  deepLinking: true,
-  filter: true,
-  docExpansion: "none",
-  defaultModelsExpandDepth: 0,
-  defaultModelExpandDepth: 2, // shows the description of each field
-  persistAuthorization: false,
-}));
+const first = ["login", "accounts", "orders", "positions and trades", "market"]; // what a first order needs
+const rank = ({ name }) => (first.includes(name) ? first.indexOf(name) : first.length);
+
+// Swagger UI is many times slower with OpenAPI 3.1, so it gets a copy in the terms of 3.0.
+function asVersion30(value) {
+  if (!value || typeof value !== "object") return value;
+  for (const name in value) value[name] = asVersion30(value[name]);
+  if (value.const === null) return { nullable: true, example: null };
+  if (!(value.anyOf || value.enum || value.examples || value.const !== undefined)) return value;
+  const { anyOf, examples, const: only, ...schema } = value;
+  if (only !== undefined) schema.enum = [only];
+  if (schema.enum) schema.type ??= typeof schema.enum[0];
+  if (examples) schema.example = examples[0];
+  if (schema.default === null) delete schema.default;
+  if (!anyOf) return schema;
+  const others = anyOf.filter((choice) => choice.type !== "null");
+  if (others.length < anyOf.length) schema.nullable = true;
+  return { ...(others.length > 1 ? { anyOf: others } : others[0].$ref ? { allOf: others } : others[0]), ...schema };
+}
+
+fetch("openapi.json").then((response) => response.json()).then((original) => {
+  const spec = { ...asVersion30(original), openapi: "3.0.3", servers: [{ url: base }] };
+  spec.tags.sort((a, b) => rank(a) - rank(b));
+  for (const [status, response] of Object.entries(spec.components.responses)) {
+    if (status !== "400") delete response.content; // all errors have the same body, so show it once
+  }
+  const viewer = SwaggerUIBundle({
+    spec: { openapi: spec.openapi, info: spec.info }, // it would print the whole document, and parse it as YAML
+    dom_id: "#ui",
+    deepLinking: true,
+    filter: true,
+    docExpansion: "none",
+    defaultModelsExpandDepth: -1, // each route shows its own schemas
+    defaultModelExpandDepth: 2, // shows the description of each field
+    persistAuthorization: false,
+  });
+  viewer.specActions.updateJsonSpec(spec);
+});
 """
 
 
