@@ -11,7 +11,9 @@ import typer
 COMPLETION_VARIABLE: Final = "_QAEXCHANGE_COMPLETE"  # set by the shell when it asks for completions
 
 FIRST_STEPS: Final = "First steps"  # headings in the help
-EXCHANGE: Final = "Trading and administration"
+EXCHANGE: Final = "Trading"
+ADMINISTRATION: Final = "Administration"
+PROTOCOLS: Final = "Other protocols"
 OPERATION: Final = "Cluster operations"
 STORAGE: Final = "Backups and storage"
 TESTING: Final = "Testing"

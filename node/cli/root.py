@@ -12,7 +12,7 @@ from typer.models import CommandInfo
 
 from node.cli.invalid_values import add_rejected_value
 from node.cli.operations import commands as operation_commands
-from node.cli.options import EXCHANGE, FIRST_STEPS, OPERATION, TESTING
+from node.cli.options import ADMINISTRATION, EXCHANGE, OPERATION, PROTOCOLS, TESTING
 from node.cli.storage import commands as storage_commands
 from node.cli.trading import commands as trading_commands
 
@@ -61,16 +61,21 @@ _LAZY_COMMANDS: Final = {
     ),
 }
 # The panels of lazy commands. The others are listed under EXCHANGE.
-_PANELS: Final = {"backtest": FIRST_STEPS, "run": FIRST_STEPS, "service": OPERATION, "monitoring": OPERATION}
+_PANELS: Final = {
+    **dict.fromkeys(("user", "contest", "announce", "risk", "settle", "correct"), ADMINISTRATION),
+    **dict.fromkeys(("service", "monitoring"), OPERATION),
+    **dict.fromkeys(("ctp", "fix-session"), PROTOCOLS),
+}
 # The order in the help, from what a newcomer needs first to what few need. Each panel appears with its first command.
 _ORDER: Final = (
-    "up", "status", "login", "backtest", "run",
-    "account", "order", "watch", "market", "query", "tqsdk", "ctp", "fix", "key", "limits", "announcements",
+    "up", "status", "login",
+    "account", "order", "watch", "market", "backtest", "run", "query", "key", "limits", "announcements",
     "settlements", "whoami", "logout", "session", "second-factor",
-    "user", "contest", "announce", "risk", "settle", "correct", "fix-session",
+    "user", "contest", "announce", "risk", "settle", "correct",
     "init", "join", "check", "serve", "service", "doctor", "monitoring", "node", "transfer", "upgrade", "rotate-keys",
     "reset-admin-password", "compile", "completion", "version",
     "backup", "verify", "restore", "rewind", "history", "wal", "reject-command",
+    "ctp", "tqsdk", "fix", "fix-session",
 )  # fmt: skip
 
 

@@ -9,12 +9,12 @@ from typing import Annotated
 
 import typer
 
-from node.cli.options import EXCHANGE, FIRST_STEPS, AsOption, ConfigOption
+from node.cli.options import EXCHANGE, FIRST_STEPS, PROTOCOLS, AsOption, ConfigOption
 
 app = typer.Typer()
 
 
-@app.command(rich_help_panel=EXCHANGE)
+@app.command(rich_help_panel=PROTOCOLS)
 def tqsdk(
     user: Annotated[
         str | None, typer.Argument(metavar="[USER]", help="User to trade as; default: a demo user created for TqSdk.")
@@ -27,7 +27,7 @@ def tqsdk(
     run(config, user)
 
 
-@app.command(rich_help_panel=EXCHANGE)
+@app.command(rich_help_panel=PROTOCOLS)
 def fix(
     sender: Annotated[
         str, typer.Option("--sender", metavar="ID", help="SenderCompID of your FIX session; you choose the name.")

@@ -181,6 +181,18 @@ def test_help_starts_with_up_and_ends_with_the_testing_commands(capsys):
     assert set(listed) - set(root._ORDER) == {"chaos", "replay"}
 
 
+def test_help_has_a_group_for_each_kind_of_user(capsys):
+    assert main(["--help"]) == 0
+    panels = re.split(r"(?m)^[╭┌+][─-] ([A-Z][a-z ]+) [─-]", capsys.readouterr().out)
+    groups = {
+        title: re.findall(r"(?m)^[│|] ([a-z][a-z-]+) ", text)
+        for title, text in zip(panels[1::2], panels[2::2], strict=True)
+    }
+    assert groups["Other protocols"] == ["ctp", "tqsdk", "fix", "fix-session"]
+    assert "order" in groups["Trading"] and "settle" in groups["Administration"]
+    assert "serve" in groups["Cluster operations"]
+
+
 def test_entry_point_commands_are_listed(capsys):
     declared = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"]["entry-points"]
     installed = {point.name: point.value for point in entry_points(group=COMMANDS)}
