@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from http import HTTPStatus
 from types import TracebackType
 from typing import Any, Final
 
@@ -213,7 +214,7 @@ def _response(answered: HttpResponse) -> Response:
     response.headers.extend(answered.headers)
     if isinstance(body, Stream):
         response.timeout = None  # the source limits the total time, and the server limits each write
-    else:
+    elif answered.status != HTTPStatus.NO_CONTENT:  # RFC 9110, 8.6
         response.headers["Content-Length"] = str(len(body))
     return response
 

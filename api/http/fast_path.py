@@ -21,6 +21,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from email.utils import formatdate
 from functools import partial
+from http import HTTPStatus
 from itertools import islice
 from math import inf
 from typing import Final
@@ -314,13 +315,9 @@ class FastPathServer:
         body = response.body
         assert isinstance(body, bytes), "fast path routes never stream"
         head = "".join([f"{name.lower()}: {value}\r\n" for name, value in response.headers.items()])
-        data = b"HTTP/1.1 %d \r\n%bcontent-length: %d\r\ndate: %b\r\n\r\n%b" % (
-            response.status,
-            head.encode("latin-1"),
-            len(body),
-            self._now(),
-            body,
-        )
+        if body or response.status != HTTPStatus.NO_CONTENT:  # RFC 9110, 8.6
+            head += f"content-length: {len(body)}\r\n"
+        data = b"HTTP/1.1 %d \r\n%bdate: %b\r\n\r\n%b" % (response.status, head.encode("latin-1"), self._now(), body)
         sent = send_at_once(stream, data)
         if sent == len(data):
             return

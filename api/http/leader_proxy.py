@@ -58,7 +58,8 @@ async def connect(url: str, trust: ssl.SSLContext, source: str | None = None) ->
 
 
 async def tunnel(near: ClientStream, far: trio.abc.Stream, first: bytes) -> None:
-    """Copy bytes between a client (`near`) and the leader in both directions, until either closes.
+    """Copy bytes between a client (`near`) and the leader in both directions, until the leader closes or a
+    connection breaks. A client that has closed only its sending side still gets its response.
 
     `first` holds the bytes that were already read from the client.
     """
@@ -68,6 +69,9 @@ async def tunnel(near: ClientStream, far: trio.abc.Stream, first: bytes) -> None
             try:
                 while data := await _receive(source):
                     await target.send_all(bytes(data))
+                if source is near and isinstance(far, trio.SocketStream):  # TLS cannot close only one direction
+                    await far.send_eof()
+                    return
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass
             nursery.cancel_scope.cancel()

@@ -79,6 +79,7 @@ async def test_one_members_pages_may_call_other_members(tmp_path: Path) -> None:
                 asked = {"Origin": origin, "Access-Control-Request-Method": "POST"}
                 before = await http.request("OPTIONS", "/api/order/submit", headers=asked)
                 assert (before.status_code, before.headers["Access-Control-Allow-Origin"]) == (204, origin)
+                assert "Content-Length" not in before.headers
                 assert "Authorization" in before.headers["Access-Control-Allow-Headers"]
             # pages must be able to read errors too
             refused = await http.get("/api/auth/me", headers={"Origin": follower.url})

@@ -58,6 +58,18 @@ async def test_a_client_that_has_reset_its_connection_does_not_hold_up_the_other
     assert proxy.forwards_to(url)
 
 
+async def test_a_client_that_closes_its_sending_side_gets_the_response():
+    client, near, far, node = (trio.SocketStream(end) for _ in range(2) for end in trio.socket.socketpair())
+    async with client, near, far, node, trio.open_nursery() as nursery:
+        nursery.start_soon(leader_proxy.tunnel, near, far, b"request")
+        await client.send_eof()
+        with trio.fail_after(60):
+            assert b"".join([data async for data in node]) == b"request"
+            await node.send_all(b"response")
+            await node.aclose()
+            assert await client.receive_some() == b"response"
+
+
 def test_the_proxy_does_not_take_a_raft_port():
     nodes = [SimpleNamespace(raft=SimpleNamespace(port=port), api=SimpleNamespace(port=9002)) for port in (9000, 9001)]
     assert port_of(SimpleNamespace(nodes=nodes)) == 8999
