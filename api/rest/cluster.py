@@ -177,6 +177,7 @@ async def cluster(call: Call) -> Result:
             "usual_sync_ms": status.usual_sync_ms,
             "snapshot_running_s": status.snapshot_running_ms / 1000,
             "applied_index": context.machine.index,
+            "processed_index": status.applied_index,
             "state_hash": context.machine.digest().hex(),
             "state_time_ns": context.machine.time_ns,
             "recent_hashes": _recent_hashes(context),

@@ -30,18 +30,26 @@ _ROLE_STYLES: Final = {"leader": "bold green", "follower": "default", "candidate
 
 def status_panel(overview: Overview) -> RenderableType:
     """Render the node table, any problems, and a summary of the cluster's ability to commit."""
-    return live_panel(overview, {}, [])
+    return Group(cluster_table(overview), *_problems(overview, {}), _verdict(overview), *_dim(_facts(overview)))
 
 
 def live_panel(overview: Overview, dead: Mapping[str, str], below: Sequence[str]) -> RenderableType:
     """Render the cluster status for a terminal: a table of nodes, any problems, and whether the cluster can commit.
 
     `dead` maps the names of stopped nodes to the messages to show for them. The lines in `below` are appended.
+    During an outage, the round trips and releases are left out.
     """
+    facts = _dim(_facts(overview) if overview.can_commit else compilation_status(overview))
+    return Group(cluster_table(overview), *_problems(overview, dead), _verdict(overview), *facts, *map(Text, below))
+
+
+def _facts(overview: Overview) -> list[str]:
     whole = WHOLE if overview.is_whole else ""
-    facts = (whole, round_trips(overview), releases(overview), *compilation_status(overview))
-    about = [Text(line, style="dim") for line in facts if line]
-    return Group(cluster_table(overview), *_problems(overview, dead), _verdict(overview), *about, *map(Text, below))
+    return [whole, round_trips(overview), releases(overview), *compilation_status(overview)]
+
+
+def _dim(lines: Sequence[str]) -> list[Text]:
+    return [Text(line, style="dim") for line in lines if line]
 
 
 def cluster_table(overview: Overview) -> Columns:
@@ -66,7 +74,7 @@ def cluster_table(overview: Overview) -> Columns:
                 Text(view.role, style=_ROLE_STYLES[view.role]),
                 str(view.term),
                 str(view.commit_index),
-                str(view.applied_index),
+                str(_applied(view)),
                 Text(view.state_hash[:HASH_DIGITS], style="bold red" if view.node in forked else "cyan"),
                 format_measurement(view.orders_per_second),
                 _latencies(view),
@@ -100,12 +108,17 @@ def _plain_node(result: PollResult) -> str:
     if view is None:
         return f"{result.node.name} down ({result.problem})"
     text = (
-        f"{view.node} {view.role} term={view.term} commit={view.commit_index} applied={view.applied_index} "
+        f"{view.node} {view.role} term={view.term} commit={view.commit_index} applied={_applied(view)} "
         f"hash={view.state_hash[:HASH_DIGITS]}"
     )
     if view.role == "leader":
         text += f" orders/s={format_measurement(view.orders_per_second)} commit_ms={_latencies(view)}"
     return text
+
+
+def _applied(view: NodeView) -> int:
+    """Return how far a node has applied its log. An election adds entries that `applied_index` does not count."""
+    return max(view.applied_index, view.processed_index)
 
 
 def _latencies(view: NodeView) -> str:

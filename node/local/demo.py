@@ -311,7 +311,7 @@ class _Trader:
     def _failed(self, error: ClientError) -> None:
         self._stats.errors += 1
         self._stats.last_error = f"{self._name}: {error}"
-        self._stats.failing[self._name] = self._stats.last_error
+        self._stats.failing[self._name] = f"{self._name}: {error.message.partition(';')[0]}"  # without each node's part
 
     # Trading
 

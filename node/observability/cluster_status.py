@@ -118,6 +118,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     snapshot_running_s: float = 0.0
     problems: tuple[Problem, ...] | None = None  # None before release 0.16.0
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
+    processed_index: int = 0  # like `applied_index`, but it counts entries without commands; 0 before release 0.18.0
 
 
 class _Response(msgspec.Struct, frozen=True):

@@ -21,6 +21,7 @@ from node.observability.cluster_status import (
     Overview,
     PollResult,
     explain,
+    releases,
 )
 from qaexchange.output_queue import OUTPUT
 
@@ -193,6 +194,15 @@ def test_dead_node_is_shown_with_its_restart_command():
     assert dead["n2"] in lines
     assert not any("(http://127.0.0.1:8102)" in line for line in lines)
     assert lines[-1] == "[not markup] below"
+
+
+def test_an_outage_leaves_out_the_releases_and_an_idle_node_is_not_behind():
+    idle = replace(LEADER, commit_index=12, processed_index=12)
+    healthy, outage = overview(idle, view("n2"), view("n3")), overview(view("n1"), "not running", "not running")
+    lines = shown(live_panel(healthy, {}, []), width=200)
+    assert any(line.split()[:5] == ["n1", "leader", "3", "12", "12"] for line in lines)
+    assert releases(healthy) in lines
+    assert shown(live_panel(outage, {}, []), width=200)[-1].startswith("cannot commit")
 
 
 def test_plain_output_is_one_complete_line():

@@ -147,7 +147,7 @@ function Member({
       <Pairs
         of={[
           ['term', status.term],
-          ['applied', integer(status.applied_index)],
+          ['applied', integer(status.processed_index || status.applied_index)],
           ['lag', integer(behind)],
           [
             'stateHash',

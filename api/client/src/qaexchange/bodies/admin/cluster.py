@@ -209,6 +209,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     problems: list[Problem] = []  # the most severe first; only the leader lists those of the whole exchange
     settings: dict[str, str] = {}  # a checksum of each setting that must be the same on all nodes
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
+    processed_index: int = 0  # like `applied_index`, but it also counts entries without commands, such as an election's
 
 
 class Election(msgspec.Struct, frozen=True):
