@@ -215,6 +215,7 @@ _FIELD_PROBLEMS: Final = (
     (re.compile(r" - at `\$\.([\w.\[\]]{1,200})`"), "字段 {} 的值无效"),
     (re.compile(r"^([a-z_]{1,64})(?::| =) "), "字段 {} 的值无效"),
 )
+_PASSWORD_LENGTH: Final = re.compile(r"Expected `str` of length ([<>])= (\d+) - at `\$\.(\w*password)`")
 
 
 def chinese_detail(message: str) -> str:
@@ -230,6 +231,10 @@ class Malformed(ApiError):
     """
 
     def __init__(self, message: str, *, zh: str = "") -> None:
+        if found := _PASSWORD_LENGTH.fullmatch(message):
+            sign, length, field = found.groups()
+            limit, limit_zh = ("at least", "至少") if sign == ">" else ("at most", "最多")
+            message, zh = f"{field}: must have {limit} {length} characters", f"{field} {limit_zh} {length} 个字符"
         super().__init__(BAD_REQUEST, message, zh=zh or chinese_detail(message))
 
 

@@ -113,7 +113,8 @@ async def run_query(
                 retry_after_ms=refused.retry_ms,
                 is_routine=isinstance(refused, OwnQueryLimit),
             ) from None
-        raise ApiError(_CODES[refused.kind], str(refused)) from None
+        zh = "查询超时，请缩小范围，或调高 [history] query_seconds" if refused.kind == "too_long" else ""
+        raise ApiError(_CODES[refused.kind], str(refused), zh=zh) from None
     if (answer.pruned or answer.withheld or answer.gaps) and (incomplete := _incomplete.get()) is not None:
         incomplete.append(replace(answer, body=[]))
     return answer

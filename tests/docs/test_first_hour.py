@@ -38,8 +38,8 @@ def test_the_readme_and_the_guides_work_in_order(tmp_path, qaexchange):
         assert "was killed, and restarts" in screen.read_text("utf-8")
         answers = "".join(reader.run("http", "guide", steps_in(page("docs/http.md"))))
         assert '"price":' not in steps_in(page("docs/http.md"))[0].commands, "it must fill at any price"
-        assert answers.count('"success":true') == 10, answers
-        assert all(text in answers for text in ('"Filled"', '"repeated":true', '"max_volume"')), answers
+        assert answers.count('"success":true') == 13, answers
+        assert all(text in answers for text in ('"Filled"', '"repeated":true', '"max_volume"', '"bid_price"')), answers
         reader.run("administration", "day", steps_in(page("docs/administration.md")))
         placed, rejected, batch, *_ = reader.run("client", "guide", programs_in(page("api/client/README.md")))
         assert placed.startswith("Accepted")
@@ -82,7 +82,7 @@ def follow_readme(reader, readme):
         reader.run("readme", "after-failover", [Step(buy.commands.splitlines(keepends=True)[-1])])
         wait_for(r"fill .* BUY OPEN 1 SHFE\.cu")
     assert "Filled" in closed and '"last_price"' in closed
-    assert "status='Filled'" in python
+    assert python.startswith("Filled [Fill(")
     assert '"new":"0.15"' in changed
     assert "all runs: 1 passed" in killed
     assert len(list(reader.folder.glob("chaos-*/report.html"))) == 1

@@ -87,8 +87,9 @@ class Reader:
         programs = folder / ".venv/bin"
         programs.mkdir(parents=True)
         (programs / "activate").write_text(f"PATH={qaexchange.parent}:{Path(sys.executable).parent}:$PATH\n")
-        (programs / "qaexchange").write_text(f'#!/bin/sh\nexec {qaexchange} "$@"\n')
-        (programs / "qaexchange").chmod(0o755)
+        for name, program in (("qaexchange", qaexchange), ("python", sys.executable)):
+            (programs / name).write_text(f'#!/bin/sh\nexec {program} "$@"\n')
+            (programs / name).chmod(0o755)
 
     def read(self, path: Path) -> str:
         return re.sub(

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import logging
+import os
+import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from decimal import Decimal
@@ -60,8 +63,13 @@ class Watch:
     instrument_id: str | None
 
     def follow(self, *, as_json: bool) -> None:
-        """Print until interrupted. Raises ClientError."""
-        trio.run(self._follow, as_json)
+        """Print until interrupted, or until nobody reads the output. Raises ClientError."""
+        for name in ("subscriptions", "trades"):  # they log missed messages, which `_Interruptions` reports
+            logging.getLogger(f"qaexchange.client.{name}").addFilter(lambda record: "miss" not in record.msg)
+        try:
+            trio.run(self._follow, as_json)
+        except* BrokenPipeError:  # the reader has seen enough, as with `| head`
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # so that the flush at exit cannot fail
 
     async def _follow(self, as_json: bool) -> None:
         settings = SocketSettings(events=self.instrument_id is None)

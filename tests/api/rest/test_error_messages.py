@@ -11,6 +11,7 @@ from api.errors import Refused
 from api.identity import api_keys
 from node.exchange import rejects
 from node.exchange.commands import RaiseRules
+from node.exchange.types import Role
 from tests.api.exchange import Node, client, exchange, order
 from tests.api.sockets import Trader
 
@@ -60,3 +61,13 @@ async def test_validation_errors_have_details_in_chinese(node: Node, change: dic
 def test_the_chinese_detail_hides_an_api_key() -> None:
     key = api_keys.make("U00000001", os.urandom).text
     assert key not in Refused(rejects.USER_NOT_FOUND, key, zh=key).body.message_zh
+
+
+async def test_a_short_password_and_a_name_in_place_of_an_id_are_explained(node: Node) -> None:
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    async with client(node, root) as http:
+        short = (await http.post("/api/auth/register", json={"username": "ada", "password": "short"})).json()["error"]
+        named = (await http.post("/admin/deposit", json={"user_id": "carol", "amount": 1})).json()["error"]
+    assert short["message"] == "password: must have at least 8 characters"
+    assert short["message_zh"].endswith("password 至少 8 个字符")
+    assert "user_id 'carol'; use an id" in named["message"]

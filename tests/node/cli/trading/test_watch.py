@@ -1,13 +1,14 @@
 """`watch` prints each of a user's fills once across a failover, and reports the gap in a contract's trades."""
 
 import json
+import logging
 import random
 from functools import partial
 
 import pytest
 import trio
 
-from node.cli.trading.watch import print_events, print_trades
+from node.cli.trading.watch import Watch, print_events, print_trades
 from node.exchange.types import Role
 from qaexchange import NewOrder, TrioClient
 from tests.api.exchange import client, exchange, order
@@ -66,3 +67,19 @@ async def test_a_failover_loses_no_fill_and_hides_no_gap_or_bust(tmp_path, capsy
                 nursery.cancel_scope.cancel()
     events = [json.loads(line) for line in printed["out"].splitlines() if line.startswith("{")]
     assert [(event["volume"], event["price"]) for event in events if event["type"] == "trade"] == traded
+
+
+def test_a_reader_that_has_seen_enough_is_no_failure_and_gaps_are_not_logged(monkeypatch, tmp_path, caplog):
+    log = logging.getLogger("qaexchange.client.trades")
+    monkeypatch.setattr(log, "filters", [])
+    monkeypatch.setattr(logging.getLogger("qaexchange.client.subscriptions"), "filters", [])
+
+    async def follow(*_):
+        log.warning("some trades of %s may be missing: %s", "cu", "a reason")
+        raise ExceptionGroup("from the socket's nursery", [BrokenPipeError()])
+
+    monkeypatch.setattr(Watch, "_follow", follow)
+    with (tmp_path / "out").open("w") as out:
+        monkeypatch.setattr("sys.stdout", out)
+        Watch(None, None).follow(as_json=True)
+    assert caplog.records == []

@@ -81,7 +81,9 @@ class LiquidationRow(msgspec.Struct, kw_only=True):
     balance_before: Decimal = Decimal(0)
     balance_after: Decimal = Decimal(0)
     closed_volume: int = 0  # lots closed
-    loss: Decimal = Decimal(0)  # yuan lost on the closed lots
+    # The fees minus the realised profit of the closed lots. The balance changes by another amount, because it already
+    # included their floating profit.
+    loss: Decimal = Decimal(0)
     steps: int = 0  # rounds of closing orders so far
     retries: int = 0  # how often it has moved an order's price for lack of a counterparty
     order_ids: list[str] = []
