@@ -148,7 +148,7 @@ def _owned_by(account: Account | None, name: str, user_id: str | None) -> Accoun
     `user_id` may also hold the account's id, as qaexchange-rs clients send it.
     """
     if account is None:
-        named = f"user_id {name!r}; use an id such as U00000001" if name == user_id else f"account_id {name!r}"
+        named = f"user_id {name!r} (an id, not a name)" if name == user_id else f"account_id {name!r}"
         raise Refused(rejects.ACCOUNT_NOT_FOUND, named, zh=name)
     if user_id not in (None, account.user.user_id, account.account_id):
         raise Refused(

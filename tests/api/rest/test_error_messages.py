@@ -70,4 +70,4 @@ async def test_a_short_password_and_a_name_in_place_of_an_id_are_explained(node:
         named = (await http.post("/admin/deposit", json={"user_id": "carol", "amount": 1})).json()["error"]
     assert short["message"] == "password: must have at least 8 characters"
     assert short["message_zh"].endswith("password 至少 8 个字符")
-    assert "user_id 'carol'; use an id" in named["message"]
+    assert "user_id 'carol' (an id, not a name)" in named["message"]
