@@ -65,7 +65,7 @@ class SharingWarning:
             for trade in islice(trades.values(), LOOKUPS_MAX):
                 if self._is_foreign_trade(trade, or_former=True):
                     side = side_of(trade)
-                    self._warn(f"its {describe_lots(side, held[side])} come partly or wholly from other orders")
+                    self._warn(f"its position of {describe_lots(side, held[side])} includes somebody else's trades")
                     return
 
     def check_order(self, order: models.Order) -> None:
