@@ -41,7 +41,7 @@ from api.schemas import big_integers
 from api.schemas.encoding import encode
 from api.schemas.trading import LeaderQuery, Query, ReadQuery, WriteQuery, read_query
 from api.services import Services
-from consensus.errors import ConsensusError, NotLeader
+from consensus.errors import ConsensusError, NotLeader, OutcomeUnknown
 from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
 from node.market.exchange_identity import identity_of
 
@@ -311,6 +311,10 @@ async def _serve(
         except Forbidden as error:
             if principal is not None:
                 _record_denial(services, route, principal, request.address, error)
+            raise
+        except ConsensusError as error:
+            if call.has_committed:  # "not executed" would invite a retry that repeats the first step
+                raise OutcomeUnknown(f"the request's first step was executed, but then: {error}") from None
             raise
     mark_known()
     if "X-Gaps" not in result.headers:

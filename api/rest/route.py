@@ -68,6 +68,7 @@ class Call:
     client: str = ""  # the client program's name
     authorization: str | None = None  # the raw header, which is not verified on a public route
     trace: Trace | None = None
+    has_committed: bool = False  # a command of this request is in the log
 
     @property
     def principal(self) -> Principal:
@@ -149,6 +150,7 @@ class Call:
             pending_by_user[user_id] -= 1
             if not pending_by_user[user_id]:
                 del pending_by_user[user_id]
+        self.has_committed = True
         if self.trace is not None:
             self.trace.commits(receipts[0].index)
         results: list[Result | Exception] = []

@@ -18,7 +18,6 @@ from api.rest.admin.cash import move_cash
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number
-from consensus.errors import ConsensusError, OutcomeUnknown
 from node.exchange import queries
 from node.exchange.events import AccountSettled
 from node.exchange.funds.cash_flows import flows
@@ -41,13 +40,11 @@ async def open_account(call: Call) -> Result:
     if not body.init_cash:
         return opened
     call.check_again()
-    account_id = opened.data["account_id"]
-    try:
-        funded = await call.submit(
-            trading_commands.initial_deposit(call.principal, account_id, int(body.init_cash), body.request_id)
+    funded = await call.submit(
+        trading_commands.initial_deposit(
+            call.principal, opened.data["account_id"], int(body.init_cash), body.request_id
         )
-    except ConsensusError as error:  # "not executed" would invite a retry that opens a second account
-        raise OutcomeUnknown(f"{account_id} was opened, but its deposit is not confirmed: {error}") from None
+    )
     return Result({**opened.data, "init_cash": render.money(body.init_cash)}, funded.receipt)
 
 
