@@ -78,6 +78,9 @@ class LocalLeaderProxy:
         async with StatusPoller(self._config) as poller, trio.open_nursery() as nursery:
             for node in self._config.nodes:
                 nursery.start_soon(self._watch, poller, node)
+            while True:  # between answers, keep `_saw_leader_at` current, and restore a target that `_forward` cleared
+                await trio.sleep(POLL_S)
+                self._choose_target()
 
     async def _watch(self, poller: StatusPoller, node: NodeConfig) -> None:
         while True:
@@ -100,7 +103,6 @@ class LocalLeaderProxy:
             await trio.sleep_until(next_poll)
             if not is_settled or known is None or (known.term, known.leader) != (view.term, view.leader):
                 return
-            self._choose_target()  # a failed connection may have cleared it
 
     def _choose_target(self) -> None:
         """Choose the node to forward to. When a leader is found, close the connections to other nodes."""
