@@ -50,8 +50,8 @@ def log_of(build: Path) -> Path:
     return build.with_name(f"{build.name}.log")
 
 
-def make() -> Path:
-    """Return the directory of the exchange's native build, compiling it first if needed.
+def make(*, jobs: int | None = None) -> Path:
+    """Return the directory of the exchange's native build, compiling it first if needed (see `compile_into`).
 
     Raises CompilingError or OSError.
     """
@@ -68,7 +68,7 @@ def make() -> Path:
         for unfinished in build.parent.glob("tmp*"):  # left by a killed process
             shutil.rmtree(unfinished, ignore_errors=True)
         with tempfile.TemporaryDirectory(dir=build.parent) as folder:
-            made = compile_into(Path(folder))
+            made = compile_into(Path(folder), jobs=jobs)
             _check(made)
             if native_loader.build_of() != build:
                 raise CompilingError("the source files changed during the build")
@@ -115,11 +115,14 @@ def _cached() -> Path | None:
     return None
 
 
-def compile_into(folder: Path, *, optimised: bool = True, edit: Callable[[Path], None] | None = None) -> Path:
+def compile_into(
+    folder: Path, *, optimised: bool = True, edit: Callable[[Path], None] | None = None, jobs: int | None = None
+) -> Path:
     """Compile the installed sources and return the build directory. Raises CompilingError.
 
     `optimised` affects only the C compiler. Without it, the build behaves the same, runs slower and compiles
-    sooner. `edit` may change the copy of the sources in the directory that it is given.
+    sooner. `edit` may change the copy of the sources in the directory that it is given. `jobs` is the number of C
+    files to compile at once; by default, one per core.
     """
     source = folder / "source"
     package = source / native_loader.PACKAGE.replace(".", "/")
@@ -132,19 +135,13 @@ def compile_into(folder: Path, *, optimised: bool = True, edit: Callable[[Path],
     (source / "mypy.ini").write_text(_MYPY_SETTINGS)
     if edit is not None:
         edit(source)
-    command = [sys.executable, "-P", "-c", _COMPILE, "1" if optimised else "0", str(_jobs()), str(folder)]
+    jobs = jobs or min(cores.available(), JOBS_MAX)
+    command = [sys.executable, "-P", "-c", _COMPILE, "1" if optimised else "0", str(jobs), str(folder)]
     _run([*command, *map(native_loader.source_of, native_loader.ALL_MODULES)], source)
     build = folder / "build"
     (build / native_loader.MANIFEST).write_bytes(native_loader.manifest_of(build))
     (build / native_loader.LIBRT).write_text("{} {}".format(*native_loader.librt_versions()), "ascii")
     return build
-
-
-def _jobs() -> int:
-    """Return how many C files to compile at once: one in a node's background build, and otherwise one per core."""
-    if sys.platform == "linux" and os.sched_getscheduler(0) == os.SCHED_IDLE:
-        return 1
-    return min(cores.available(), JOBS_MAX)
 
 
 def _sync(*paths: Path) -> None:
@@ -290,7 +287,7 @@ def _stop(*_: object) -> NoReturn:
 
 
 def main() -> int:
-    """Compile the exchange to native code at idle CPU priority, unless an earlier attempt failed."""
+    """Compile the exchange to native code on one core at idle CPU priority, unless an earlier attempt failed."""
     signal.signal(signal.SIGTERM, _stop)
     if LIFELINE in sys.argv:
         parent_watch.exit_with_parent()
@@ -301,7 +298,7 @@ def main() -> int:
         if failed.exists():
             raise CompilingError(f"an earlier compilation failed (see {failed}); run `qaexchange compile` to retry")
         try:
-            make()
+            make(jobs=1)
         except CompilingError as error:
             failed.write_text(str(error), "utf-8")
             raise

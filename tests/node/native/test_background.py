@@ -82,6 +82,11 @@ def test_the_compiler_runs_at_idle_priority_and_ends_with_its_node(tmp_path: Pat
     wait_until(lambda: [path.name for path in (tmp_path / "qaexchange/compiled").iterdir()] == ["lock"])
 
 
+def test_one_file_is_compiled_at_a_time_even_if_idle_priority_is_refused(tmp_path: Path) -> None:
+    with node(tmp_path, "import sys; raise SystemExit(f'jobs: {sys.argv[2]}')") as process:
+        assert process.communicate()[0].splitlines()[-1] == "compilation failed: jobs: 1"
+
+
 def test_each_step_and_a_failure_are_reported(tmp_path: Path) -> None:
     with node(tmp_path, "raise SystemExit('out of memory')") as process:
         assert process.communicate()[0].splitlines() == [
