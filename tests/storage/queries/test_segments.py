@@ -93,3 +93,12 @@ def test_a_limit_counts_only_the_rows_that_the_caller_may_see(days, monkeypatch)
     scope = {"orders": Settled(20270107, [])}
     parsed = query.parse(msgspec.json.encode({"query_type": {"Sql": {"query": sql}}}))
     assert query.run(parsed, days.view(), scope, 10)[0]["trading_day"].to_list() == [20270107] * 3
+
+
+def test_many_short_segments_do_not_lengthen_the_query_plan(tmp_path):
+    """Polars plans each input of a union separately, which takes seconds for thousands of them."""
+    view = Days(tmp_path, days=3, steps=400).view()
+    scan = dataframes.TableScan("orders")
+    assert len(view.segments(scan)) > 50
+    (frame,) = view.frames([scan])
+    assert frame.explain(optimized=False).count("DF [") == 1
