@@ -89,11 +89,7 @@ class ShiftedNode(Node):
         """Jump to a time and close the bars before it. Stop on the way for whatever must happen at its own time."""
         machine = self.machine
         for _ in range(STOPS_MAX):
-            moments = (
-                sessions.due_ns(machine),
-                triggers.due_ns(machine),
-                self.parts.market.clock_advancer._tick_due_ns(),
-            )
+            moments = (sessions.due_ns(machine), triggers.due_ns(machine), self.parts.state.quotes.due_ns)
             stop_ns = min([until_ns, *filter(None, moments)])
             if stop_ns == until_ns:
                 break
