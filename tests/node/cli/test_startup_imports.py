@@ -54,3 +54,13 @@ def test_status_does_not_import_the_state_machine() -> None:
 def test_order_commands_do_not_import_the_state_machine() -> None:
     found = loaded("import node.cli.trading.order\nassert 'node.exchange.state' not in sys.modules")
     assert found & {"jwt", "bcrypt", "pysyncobj", *HISTORY, *HTTP_SERVER} == set()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("command", "is_loaded"), [("order", False), ("serve", True)])
+def test_only_commands_that_run_the_exchange_load_its_compiled_code(command: str, is_loaded: bool) -> None:
+    loaded(
+        "from unittest import mock\nfrom node import cli\n"
+        "with mock.patch.object(cli.native_loader, 'use') as use:\n"
+        f"    cli.main([{command!r}, '--no-such-option'])\nassert use.called == {is_loaded}"
+    )
