@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from chaos.context import ScenarioContext
+from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import Fault, NotInjected
 from chaos.harness import Harness, NoLeader
 from chaos.history import THE_PROGRAM, Majority
@@ -38,6 +38,7 @@ async def follow(
 class _Schedule:
     def __init__(self, stage: ScenarioContext, place_of: Callable[[int], str]) -> None:
         self.active: list[_Injection] = []
+        self.restarted_at = -math.inf  # by when the nodes of the healed faults are surely back
         self._stage = stage
         self._place_of = place_of
         self._names = [node.name for node in stage.rig.config.nodes]
@@ -65,6 +66,11 @@ class _Schedule:
         if self._ending is not None:
             raise self._ending  # outside the nursery, which would wrap it in a group
 
+    @property
+    def is_disturbed(self) -> bool:
+        """Return True if a verified fault is active, or has ended so recently that its nodes may still be starting."""
+        return trio.current_time() < self.restarted_at or any(fault.verified.is_set() for fault in self.active)
+
     def record_majority(self) -> None:
         """Write a history record if the injected faults have just taken the majority away, or given it back."""
         exists = has_majority([fault.step for fault in self.active], self._names)
@@ -86,6 +92,7 @@ class _Schedule:
         if self._needs_recovery:
             self._needs_recovery = False
             await self._stage.settle()
+            self.restarted_at = -math.inf
             await trio.sleep(RETRY_S)
 
     async def _start(self, step: Step, nursery: trio.Nursery) -> None:
@@ -197,14 +204,13 @@ class _Injection:
         self.injected.set()
 
     async def verify(self, harness: Harness) -> str:
-        """Verify the fault. If another one may have kept its nodes idle, try again until that one has ended."""
+        """Verify the fault. If others may keep its nodes idle, try again until their nodes have had time to restart."""
         while True:
-            is_overlapping = any(other.verified.is_set() for other in self.schedule.active)
+            is_overlapping = self.schedule.is_disturbed
             try:
                 evidence = await self.fault.verify(harness)
             except (NotInjected, NoLeader) as error:
-                is_overlapping |= any(other.verified.is_set() for other in self.schedule.active)
-                if not is_overlapping:
+                if not (is_overlapping or self.schedule.is_disturbed):
                     raise
                 if not self.step.kind.needs_activity:
                     raise NotInjected(str(error)) from None
@@ -215,4 +221,5 @@ class _Injection:
     async def heal(self, harness: Harness) -> None:
         await self.fault.heal(harness)
         self.schedule.active.remove(self)
+        self.schedule.restarted_at = trio.current_time() + PROGRESS_TIMEOUT_S
         self.schedule.record_majority()

@@ -226,7 +226,7 @@ async def test_a_fault_on_a_dead_node_is_verified_later_and_delays_no_other(
     async def verify(self, harness):
         if self.target == "n2 n3":
             await trio.sleep(20)
-            if cluster.traffic.history.now() < 70 or not is_ever_reached:
+            if cluster.traffic.history.now() < 110 or not is_ever_reached:
                 raise NotInjected("no sync came")
         return "it works"
 
@@ -240,7 +240,7 @@ async def test_a_fault_on_a_dead_node_is_verified_later_and_delays_no_other(
     with suppress(ExceptionGroup):
         await load(faults, 5).script(cluster)
     if is_ever_reached:
-        assert cluster.times() == [(0, 70), (0, 80), (2, 5)]
+        assert cluster.times() == [(0, 70), (0, 120), (2, 5)]
     else:
         assert [record.detail for record in cluster.faults("failed")] == ["no sync came"]
 
