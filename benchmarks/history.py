@@ -24,6 +24,7 @@ from node.history.query_pool import QueryLimits, QueryPool
 from node.history.store import History
 from node.market.candles import Candles
 from node.market.quotes import Quotes
+from storage.archive import Day
 from storage.engine.lsm import Lsm
 from storage.history import BY_NAME, TRADES
 from storage.keys import tail
@@ -36,6 +37,7 @@ TRADE_GAP_NS = 20_000_000
 REPEATS = 9
 ALL: dict[str, Any] = dict.fromkeys(BY_NAME)
 
+FIRST_ROWS = "SELECT * FROM trades ORDER BY log_index, seq LIMIT 100"
 AGGREGATE = (
     "SELECT instrument_id, SUM(volume) AS v, SUM(turnover) AS t, AVG(price) AS p FROM trades GROUP BY instrument_id"
 )
@@ -90,7 +92,7 @@ async def _timed(queries: QueryPool, query_type: dict[str, Any]) -> list[float]:
 
 async def _asked(queries: QueryPool, count: int) -> list[Figure]:
     shown = f"{count:,} rows"
-    first, *others = await _timed(queries, sql("SELECT * FROM trades ORDER BY log_index, seq LIMIT 100"))
+    first, *others = await _timed(queries, sql(FIRST_ROWS))
     figures = [
         Figure(f"{shown}: first query", first, "ms", note="starts the process, decodes"),
         Figure(f"{shown}: SQL for 100 rows p50", percentile(sorted(others), 50), "ms"),
@@ -123,8 +125,10 @@ async def _archived(history: History, queries: QueryPool, count: int) -> list[Fi
     history.lsm.flush()
     began = time.perf_counter()
     async with queries.exporter() as export:
-        await export(Export(table="trades", trading_day=DAY, path=str(path)))
+        header = await export(Export(table="trades", trading_day=DAY, path=str(path)))
     took = time.perf_counter() - began
+    day = Day(header.row_count, header.file_bytes, header.file_digest, header.first_index, header.last_index)
+    history.archive.add("trades", DAY, day)
     columns = ["price", "volume", "turnover"]
     with pq.ParquetFile(path) as file:
         groups = [file.metadata.row_group(n) for n in range(file.metadata.num_row_groups)]
@@ -141,6 +145,8 @@ async def _archived(history: History, queries: QueryPool, count: int) -> list[Fi
     best = sorted(seconds(scan.collect) for _ in range(REPEATS))[0]
     memory = count * (16 + 8 + 16)
     return [
+        *await _on_an_archived_day(queries, count),
+        _in_duckdb(path, count),
         Figure("export of a day", count / took, "rows/s", note=f"{path.stat().st_size / count:.1f} bytes per row"),
         Figure(
             "Parquet scan of three columns",
@@ -149,6 +155,28 @@ async def _archived(history: History, queries: QueryPool, count: int) -> list[Fi
             note=f"as decoded; {size / 1e6:.1f} MB encoded, {stored / 1e6:.1f} MB stored",
         ),
     ]
+
+
+async def _on_an_archived_day(queries: QueryPool, count: int) -> list[Figure]:
+    figures = []
+    for name, text in (("SQL for 100 rows", FIRST_ROWS), ("SQL aggregate", AGGREGATE)):
+        _, *warm = await _timed(queries, sql(text))
+        figures.append(Figure(f"an archived day of {count:,} rows: {name} p50", percentile(sorted(warm), 50), "ms"))
+    return figures
+
+
+def _in_duckdb(path: Path, count: int) -> Figure:
+    """Time the aggregate on the same rows, after loading them into DuckDB's memory. It also gets one thread."""
+    import duckdb
+
+    times = []
+    with duckdb.connect(config={"threads": 1}) as database:
+        database.execute("CREATE TABLE trades AS SELECT * FROM read_parquet(?)", [str(path)])
+        for _ in range(REPEATS):
+            began = time.perf_counter()
+            database.execute(AGGREGATE).fetchall()
+            times.append((time.perf_counter() - began) * 1000)
+    return Figure(f"{count:,} rows in DuckDB: its aggregate p50", percentile(sorted(times[1:]), 50), "ms")
 
 
 def main() -> None:
