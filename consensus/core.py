@@ -626,6 +626,7 @@ class Core:
         self.transport.broadcast_clock(now, 0.0 if self.clocks.was_set() else BROADCAST_S)
         self.transport.broadcast_report(now)
         self.clocks.watch(now, self._applied_time_ns)
+        self._journal.tick(now)
         self._journal.write()
         self.health.sample(self.raft.term if self.raft.is_leader else None, self.batch.admitted)
         self._settle(now)
