@@ -55,6 +55,7 @@ from node.generator import backfill
 from node.generator.market import GeneratedMarket, has_quotes, is_quoted
 from node.generator.months import Listing, Months, StandingCounts, overdue_rolls
 from node.generator.profile import STEP_NS, draw_seed
+from node.market.quotes import TRAILING_CADENCE_NS
 from node.messages.render import english
 from node.runtime.clock import Clock
 from node.runtime.logs import fields
@@ -151,6 +152,8 @@ class MarketGenerator:
         self._rolled: object = None  # the listing whose main contracts have been checked
         self._logged = ""  # the last rejection
         self._step_at = inf  # when the running or next step is due, on trio's clock
+        self._tickless_index = 0  # the last entry after which no tick was postponed
+        self._changed_ns = 0  # no postponed tick has an earlier change
 
     async def run(self) -> None:
         """Submit simulated quotes and trades whenever this node is the leader, until cancelled."""
@@ -165,11 +168,20 @@ class MarketGenerator:
                 log.debug("could not submit the generated market's commands", extra=fields(why=error))
 
     def tick_due_ns(self, due_ns: int) -> int:
-        """Return when a postponed tick needs a log entry of its own. A step that follows soon records it too."""
-        if not due_ns or not self._machine.generator.running:
+        """Return when a postponed tick needs a log entry of its own.
+
+        A step that follows soon records it too. The tick still comes within half a second of the change.
+        """
+        machine = self._machine
+        if not due_ns:
+            self._tickless_index = machine.index
+        elif machine.index == self._tickless_index + 1:
+            self._changed_ns = machine.time_ns
+        if not due_ns or not machine.generator.running:
             return due_ns
+        latest_ns = min(due_ns + TICK_WAIT_NS, self._changed_ns + TRAILING_CADENCE_NS)
         step_ns = self._clock.wall_ns() + (self._step_at - trio.current_time()) * 1e9
-        return due_ns + TICK_WAIT_NS if step_ns < due_ns + TICK_WAIT_NS else due_ns
+        return max(due_ns, latest_ns) if step_ns < latest_ns else due_ns
 
     async def step(self) -> None:
         """Submit the simulated market's commands that are due now, if this node is the leader. Raises

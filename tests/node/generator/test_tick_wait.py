@@ -1,52 +1,35 @@
-"""A postponed tick waits for the generator's next log entry, but only briefly."""
+"""A postponed tick may wait for the generator's next log entry, but comes within half a second of the change."""
 
-from __future__ import annotations
-
-from functools import partial
+import random
+from types import SimpleNamespace
 
 import pytest
 import trio
 
-from node.exchange.commands import SetGenerator
-from node.generator.profile import STEP_NS
 from tests.node.generator.test_task import Exchange
 
 MS = 10**6
 
 
-@pytest.mark.parametrize("step_s", [0, 60], ids=["quick steps", "a stuck step"])
-async def test_a_tick_waits_at_most_100_ms_and_only_while_the_generator_runs(autojump_clock, step_s) -> None:
+@pytest.mark.parametrize("is_running", [True, False])
+async def test_a_tick_waits_only_for_a_near_step_and_never_too_long(autojump_clock, is_running):
     exchange = Exchange()
     task = exchange.task
-    task.step = partial(trio.sleep, step_s)
-    dues = [exchange.wall_ns() + offset for offset in range(-STEP_NS, 2 * STEP_NS, 10 * MS)]
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task.run)
+    machine = task._machine = SimpleNamespace(index=1, time_ns=0, generator=SimpleNamespace(running=is_running))
+    rng = random.Random(1)
+    waited = 0
+    for _ in range(500):
         await trio.sleep(1)
-        assert [task.tick_due_ns(due_ns) for due_ns in dues] == dues
-        exchange.do(SetGenerator(True, 7))
-        for _ in range(20):
-            await trio.sleep(0.07)
-            waits = {task.tick_due_ns(due_ns) - due_ns for due_ns in dues}
-            assert waits <= {0, 100 * MS}
-            assert 100 * MS in waits
-            assert task.tick_due_ns(0) == 0, "no tick is postponed"
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_tick_does_not_wait_for_a_step_that_is_far_off(autojump_clock) -> None:
-    exchange = Exchange()
-    exchange.do(SetGenerator(True, 7))
-    stepped = trio.Event()
-
-    async def step() -> None:
-        stepped.set()
-
-    exchange.task.step = step
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(exchange.task.run)
-        await stepped.wait()
-        await trio.sleep(0.01)
-        due_ns = exchange.wall_ns() + 100 * MS
-        assert exchange.task.tick_due_ns(due_ns) == due_ns
-        nursery.cancel_scope.cancel()
+        assert task.tick_due_ns(0) == 0
+        changed_ns = machine.time_ns = exchange.wall_ns()
+        due_ns = changed_ns + rng.randrange(500) * MS
+        step_ms = rng.randrange(-100, 500)  # a step that is late may be stuck
+        task._step_at = trio.current_time() + step_ms / 1000
+        for _ in range(3):
+            machine.index += rng.choice((1, 2))  # the task may miss an entry
+            answer_ns = task.tick_due_ns(due_ns)
+            assert due_ns <= answer_ns <= min(due_ns + 100 * MS, changed_ns + 500 * MS)
+            assert answer_ns == due_ns or answer_ns >= changed_ns + step_ms * MS
+            waited += answer_ns > due_ns
+            machine.time_ns += 10 * MS
+    assert bool(waited) == is_running
