@@ -132,7 +132,8 @@ class Columns(NamedTuple):
     def ignored(self) -> list[str]:
         """The titles of the columns that the reader ignores in a file of bars, except for a frame's index."""
         used = {place for field, place in self.places.items() if not field.startswith(("bid", "ask"))}
-        titles = (title.strip() for place, title in enumerate(self.titles) if place not in used)
+        prefix = f"{self.instrument}." if self.instrument else ""  # `--columns` takes a title without it
+        titles = (title.strip().removeprefix(prefix) for place, title in enumerate(self.titles) if place not in used)
         return [title for title in titles if title not in (*_INDEX_TITLES, "__index_level_0__")]
 
     def label(self, field: str) -> str:

@@ -87,3 +87,15 @@ def test_ignored_columns_are_named_until_an_option_reads_them(read):
     found, _ = read(text, columns="opeinterest=open_interest")
     assert found.days[0].open_interest == 700
     assert "opeinterest" not in "".join(found.report.findings())
+
+
+def test_files_whose_titles_name_their_contracts_share_one_line_of_ignored_columns(read):
+    def download(contract):
+        titles = ",".join(f"{contract}.{title}" for title in ("open", "high", "low", "close", "volume", "open_oi"))
+        return f"datetime,{titles}\n2022-04-06,2,2,2,2,1,700"
+
+    files = download("CZCE.TA301"), download("CZCE.TA302")
+    (line,) = read(*files)[0].report.findings()
+    assert "ignored columns: 'open_oi';" in line
+    found, _ = read(*files, columns="open_oi=open_interest")
+    assert [day.open_interest for day in found.days] == [700, 700]
