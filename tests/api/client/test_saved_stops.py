@@ -393,7 +393,7 @@ def test_a_strategy_keeps_its_mark_in_later_releases():
 
 def test_a_damaged_file_warns(market, capsys):
     (path,) = stop_file.folder().glob(f"Guarded-A1-{market.user.created_at_ns:x}-*")
-    path.write_text("{")
+    path.write_text('{"stops": 2}')
     assert restored(market) == []
     assert "warning: cannot restore" in capsys.readouterr().out
 

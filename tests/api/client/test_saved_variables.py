@@ -4,9 +4,9 @@ import errno
 import json
 import os
 import runpy
-import stat
 import sys
 import threading
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -147,7 +147,7 @@ def test_a_damaged_file_names_the_old_one_too(trailing, tmp_path):
     market = Market()
     market.run(trailing)
     (new,) = tmp_path.glob("*.json")
-    new.write_text("")
+    new.write_text("{}")
     old = write_old(tmp_path, "")
     with pytest.raises(StrategyError) as raised:
         market.run(trailing)
@@ -156,12 +156,11 @@ def test_a_damaged_file_names_the_old_one_too(trailing, tmp_path):
 
 def test_orders_do_not_wait_for_a_sync_and_the_last_saves_are_synced(trailing, tmp_path, monkeypatch):
     order_sent = threading.Event()
-    synced = {}
+    synced = []
 
     def fsync(descriptor):
         assert order_sent.wait(60)
-        if stat.S_ISREG(os.fstat(descriptor).st_mode):
-            synced[os.fstat(descriptor).st_ino] = os.read(descriptor, 10_000)
+        synced.extend(contents_of(descriptor, tmp_path))
 
     def on_tick(self, tick):
         self.highest = tick.last_price
@@ -169,7 +168,7 @@ def test_orders_do_not_wait_for_a_sync_and_the_last_saves_are_synced(trailing, t
         self.submit(NAME, "BUY", "OPEN", 1, 5)
 
     def check(market):
-        assert (len(market.resting), synced) == (1, {})
+        assert (len(market.resting), synced) == (1, [])
         order_sent.set()
 
     monkeypatch.setattr(os, "fsync", fsync)
@@ -178,7 +177,61 @@ def test_orders_do_not_wait_for_a_sync_and_the_last_saves_are_synced(trailing, t
     Market().run(trailing, 120, check, 130)
     variables, stops = sorted(tmp_path.rglob("*.json"), key=lambda path: len(path.parts))
     for path in (variables, stops):
-        assert synced[path.stat().st_ino] == path.read_bytes()
+        assert path.read_bytes() in synced
+
+
+def contents_of(descriptor, folder):
+    """Yield the content of an open file, unless it is a folder."""
+    for path in folder.rglob("*"):
+        with suppress(OSError):
+            if os.path.samestat(path.stat(), os.fstat(descriptor)):
+                yield path.read_bytes()
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [lambda _: b"", lambda data: bytes(len(data)), lambda data: data[:40]],
+    ids=["empty", "zeros", "cut"],
+)
+def test_a_power_cut_loses_only_the_saves_that_were_not_synced(trailing, tmp_path, monkeypatch, damage, capsys):
+    synced = []
+
+    def on_tick(self, tick):
+        self.highest = tick.last_price
+        self.cancel_all()
+        self.submit_stop(NAME, "SELL", "CLOSE", 1, tick.last_price - 50)
+
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.extend(contents_of(descriptor, tmp_path)))
+    monkeypatch.setattr(stop_file, "folder", lambda: tmp_path / "stops")
+    trailing.on_tick = on_tick
+    market = Market()
+    market.run(trailing, 120)
+    monkeypatch.setattr(os, "fsync", failing(OSError(errno.EIO, "the power is going")))
+    market.run(trailing, 130)
+    for path in tmp_path.rglob("*"):
+        if path.is_file() and path.read_bytes() not in synced:
+            path.write_bytes(damage(path.read_bytes()))
+    capsys.readouterr()
+    assert highest_at_start(market, trailing) == 120
+    printed = capsys.readouterr().out
+    assert f"restored the stop SELL 1 {NAME} at 70" in printed
+    assert printed.count("is incomplete") == 2
+
+
+def test_deleting_the_file_starts_afresh_despite_its_synced_copy(trailing, tmp_path):
+    market = Market()
+    market.run(trailing, 120)
+    (path,) = tmp_path.glob("*.json")
+    path.unlink()
+    assert highest_at_start(market, trailing) == 0
+
+
+def test_a_run_without_stops_leaves_no_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(stop_file, "folder", lambda: tmp_path)
+    market = Market()
+    market.run(placing((2, 90)))
+    market.run(placing(), 90)
+    assert list(tmp_path.glob("*Guarded*")) == []
 
 
 def test_a_failed_sync_warns_once(trailing, monkeypatch, capsys):

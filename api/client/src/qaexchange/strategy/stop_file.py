@@ -92,7 +92,7 @@ class StopFile:
         """
         path = self._unnamed_path if or_unnamed and not self.exists() else self._path
         try:
-            return None if msgspec.json.decode(path.read_bytes(), type=Saved).is_empty else path
+            return None if msgspec.json.decode(self._files.read(path), type=Saved).is_empty else path
         except OSError:
             return None
         except (ValueError, msgspec.DecodeError):
@@ -135,7 +135,7 @@ class StopFile:
     def read(self) -> Saved:
         path = self._unnamed_path if self._marks.takes_over_unnamed else self._path
         try:
-            self.content = msgspec.json.decode(path.read_bytes(), type=Saved)
+            self.content = msgspec.json.decode(self._files.read(path), type=Saved)
         except (FileNotFoundError, NotADirectoryError):
             pass
         except (OSError, ValueError, msgspec.DecodeError) as error:
@@ -175,4 +175,4 @@ class StopFile:
                 if path.name.startswith(self._prefix) and run_lock.acquire(self._lock_path, path.name):
                     run_lock.release(self._lock_path, path.name)
                     with suppress(OSError, ValueError, msgspec.DecodeError):
-                        yield path, msgspec.json.decode(path.read_bytes(), type=Saved)
+                        yield path, msgspec.json.decode(self._files.read(path), type=Saved)

@@ -117,7 +117,7 @@ class Variables:
     def _read(self, host: LiveHost, path: Path, lots_of: Callable[[dict[str, Any], Leg], float], afresh: str) -> None:
         template, legs, trader = self._template, self._legs, self._trader
         try:
-            saved = json.loads(path.read_bytes())
+            saved = json.loads(host.files.read(path))
             values, later = saved["variables"], saved["time_ns"] > trader.host.now_ns()
             states = msgspec.convert(saved.get("legs") or [saved], list[_SavedLeg])  # 0.12.0 had no list
             found = [(leg, state, float(lots_of(values, leg))) for leg, state in zip(legs, states, strict=True)]
