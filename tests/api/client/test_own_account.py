@@ -1,6 +1,7 @@
 """A run chooses an account of its own, and warns once if somebody else trades there."""
 
 import random
+import signal
 from types import SimpleNamespace as Body
 
 import pytest
@@ -84,6 +85,33 @@ def trading(*amounts):
             self.submit(NAME, *(("BUY", "OPEN") if lots > 0 else ("SELL", "CLOSE")), abs(lots))
 
     return placing(on_start=on_start)
+
+
+class TradedMain(TwoAccounts, Account):
+    """Only the account `main` has lots."""
+
+    def positions(self, account_id):
+        return super().positions(account_id) if account_id == "A1" else []
+
+
+@pytest.mark.parametrize("earlier_name", ["meal", ""])
+def test_a_name_does_not_abandon_lots_without_a_stop(earlier_name):
+    market = TradedMain()
+    market.run(trading(2), account_id="main", name=earlier_name)
+    with pytest.raises(StrategyError, match=r"choose one of your accounts with --account: .* still holds lots in A1"):
+        market.chosen(name="meal")
+    market.by_hand(-2)
+    market.by_hand(1)
+    market.run(trading(1), account_id="main", name="corn")
+    assert market.chosen(name="meal") == "A2"
+
+
+def test_lots_that_a_name_has_taken_over_count_after_an_edit():
+    market = TradedMain()
+    market.run(trading(2), account_id="main")
+    market.run(trading(), account_id="main", name="meal")
+    with pytest.raises(StrategyError, match="still holds lots in A1"):
+        market.chosen(name="meal", parameters={"risk": 2})
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -204,3 +232,22 @@ def test_on_an_exchange_only_manual_trading_warns():
         assert [row.instrument_id for row in rolled.positions() if row.volume_long] == [new]
         assert [len(run.turn()) for run in runs.values()] == [0, 1, 0]
         assert Holder(rolled, 0).turn() == []
+
+
+@pytest.mark.integration
+def test_on_an_exchange_a_name_finds_its_lots_in_a_former_main_contract():
+    class Once(Strategy):
+        instruments = ("rb",)
+
+        def on_start(self):
+            self.submit("rb", "BUY", "OPEN", 1)
+            signal.raise_signal(signal.SIGINT)
+
+    with Exchange() as exchange:
+        exchange.quote("rb", 3000)
+        trader = exchange.trader()
+        live.run(Once, trader.client, name="meal")
+        exchange.settle(roll="rb2705")
+        trader.client.open_account("meal")
+        with pytest.raises(StrategyError, match=f"still holds lots in {trader.account_id}"):
+            live.run(Once, trader.client, name="meal")

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date, timedelta
 from functools import partial
+from string import digits
 from typing import Any, Final, TypeVar
 
 import httpx
@@ -48,7 +49,7 @@ from qaexchange.strategy.records import (
 from qaexchange.strategy.run_log import RunLog, log_wait
 from qaexchange.strategy.stop_file import StopFile
 from qaexchange.strategy.stop_keeper import StopKeeper
-from qaexchange.strategy.stop_owner import StopOwner
+from qaexchange.strategy.stop_owner import StopOwner, lots_by_side
 from qaexchange.strategy.stops import has_reached
 from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.strategy.trader import Trader, checked_period
@@ -187,8 +188,7 @@ class Live:
         months = [name for name, watch in self._trader.watches.items() if watch.named]
         self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products], name)
         self._is_template = not issubclass(kind, Strategy)
-        query = partial(self._query, guard=None)
-        self.reader = AccountReader(client, self._patient, account_id, self.marks, self._ask, query)
+        self.reader = self._account_reader(account_id)
         self.exchange_id = self._exchange_id()
         self.files = SyncedFiles(log_wait)
         self._class_name = kind.__name__
@@ -222,6 +222,10 @@ class Live:
             return self.marks.run
         return f"{self._ask(self._client.me).created_at_ns:x}"
 
+    def _account_reader(self, account_id: str) -> AccountReader:
+        query = partial(self._query, guard=None)
+        return AccountReader(self._client, self._patient, account_id, self.marks, self._ask, query)
+
     def _stop_file(self, account_id: str) -> StopFile:
         prefix = f"{self._class_name}-{account_id}-{self.exchange_id}"
         return StopFile(prefix, self.marks, self._trader.log, self.files)
@@ -232,12 +236,30 @@ class Live:
         for account in accounts:
             if account.account_id == self.account_id:
                 continue
-            if path := self._stop_file(account.account_id).unfinished(or_unnamed=is_first_start):
+            file = self._stop_file(account.account_id)
+            if path := file.unfinished(or_unnamed=is_first_start):
                 raise StrategyError(
                     f"{own_account.choices(accounts)}. This run has saved stops, orders or lots in "
                     f"{account.account_id}; if those are gone, delete {path}"
                 )
+            if not (is_first_start or file.exists()):
+                continue
+            strategies = {self.marks.strategy, file.read().former_mark or self.marks.unnamed}
+            if self._holds_lots(account.account_id, strategies):
+                raise StrategyError(
+                    f"{own_account.choices(accounts)}. This run still holds lots in {account.account_id}"
+                )
         self._log.print_line(f"trading in the account {self.marks.name} ({self.account_id})")
+
+    def _holds_lots(self, account_id: str, strategies: set[str]) -> bool:
+        """Ask the exchange, because only a template saves its lots. They may be in a former main contract."""
+        trader = self._trader
+        positions = [
+            position
+            for position in self._ask(self._client.positions, account_id)
+            if position.instrument_id in trader.watches or position.instrument_id.rstrip(digits) in trader.products
+        ]
+        return own_account.holds_lots(self._account_reader(account_id), lots_by_side(positions), strategies)
 
     def restore_stops(self, owner: StopOwner) -> None:
         self.stops.restore(owner)

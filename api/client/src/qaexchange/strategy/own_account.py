@@ -6,13 +6,13 @@ No rule can make a shared account safe, because a manual close or a bust does no
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import islice
 from typing import Final
 
 from qaexchange import errors, models
 from qaexchange.rest import SyncClient
+from qaexchange.strategy.account_reader import AccountReader
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.marks import parse
 from qaexchange.strategy.records import StrategyError, is_expiry
@@ -40,10 +40,34 @@ def choices(accounts: Sequence[models.Account]) -> str:
     return f"choose one of your accounts with --account: {names}"
 
 
+def holds_lots(reader: AccountReader, lots: Counter[Side], strategies: Collection[str]) -> bool:
+    """Return True if orders with one of these marks have led to an account's lots. `reader` has read no trades yet."""
+    if not +lots:
+        return False
+    trades = reversed(reader.new_trades(complete=False))
+    marks = (reader.mark_of(trade.order_id) for trade in _trades_since_flat(trades, lots))
+    return any(mark is not None and mark.strategy in strategies for mark in marks)
+
+
+def _trades_since_flat(newest_first: Iterable[models.Trade], held: Counter[Side]) -> Iterator[models.Trade]:
+    """Yield a trade of each order that has led to the lots held, for up to `LOOKUPS_MAX` orders."""
+    lots = held.copy()
+    order_ids = set()
+    for trade in newest_first:
+        side, change = change_of(trade)
+        if lots[side] > 0 and not trade.busted:
+            lots[side] -= change
+            if trade.order_id and trade.order_id not in order_ids:
+                order_ids.add(trade.order_id)
+                yield trade
+        if not +lots or len(order_ids) == LOOKUPS_MAX:
+            return
+
+
 class SharingWarning:
     """Warns of the first lots, order or trade in the run's contracts that come from somebody else.
 
-    It never repeats a failed request, because a warning must not hold up the run's stops.
+    It never repeats a failed lookup of an order, because a warning must not hold up the run's stops.
     """
 
     def __init__(self, host: LiveHost, trader: Trader, client: SyncClient) -> None:
@@ -61,8 +85,7 @@ class SharingWarning:
         if self._has_warned or not held:
             return
         with suppress(errors.ClientError):
-            trades = {trade.order_id: trade for trade in self._trades_since_flat(held.copy())}
-            for trade in islice(trades.values(), LOOKUPS_MAX):
+            for trade in _trades_since_flat(self._host.reader.listed_trades(), held):
                 if self._is_foreign_trade(trade, or_former=True):
                     side = side_of(trade)
                     self._warn(f"its position of {describe_lots(side, held[side])} includes somebody else's trades")
@@ -82,16 +105,6 @@ class SharingWarning:
             with suppress(errors.ClientError):
                 if self._is_foreign_trade(trade, or_former=False):
                     self._warn(f"trade {trade.trade_id} in {trade.instrument_id} is not this strategy's")
-
-    def _trades_since_flat(self, lots: Counter[Side]) -> Iterator[models.Trade]:
-        """Yield the trades that have led to these lots, newest first, as far as the leader lists them."""
-        for trade in self._host.reader.listed_trades():
-            side, change = change_of(trade)
-            if lots[side] > 0 and not trade.busted:
-                lots[side] -= change
-                yield trade
-            if not +lots:
-                return
 
     def _is_foreign_trade(self, trade: models.Trade, *, or_former: bool) -> bool:
         if is_expiry(trade.trade_id) or not trade.order_id:
