@@ -17,15 +17,19 @@ class ShippingLag:
         self._applied_index = applied_index
         self._now_s = now_s
         self._polls: deque[tuple[int, float]] = deque(maxlen=POLLS_KEPT)  # (applied index, time), not yet in the store
+        self._has_begun = False
         self._stored_index: int | None = None  # None: this node knows no backup that the log could follow
         self._complete_at_s = 0.0  # the store has every entry that was applied by this time
         self.shipped_ns: int | None = None  # the time of the last shipped entry
 
     def begin_poll(self) -> None:
+        if not self._has_begun:  # until the store answers, count only the entries from now on
+            self.observe(self._applied_index(), 0)
         self._polls.append((self._applied_index(), self._now_s()))
 
     def observe(self, stored_index: int, shipped_ns: int) -> None:
         """Note the store's last entry, and the time of the last shipped one, or 0 if that is unknown."""
+        self._has_begun = True
         if self._stored_index is None:
             self._complete_at_s = self._now_s()
         self._stored_index = stored_index
@@ -35,6 +39,7 @@ class ShippingLag:
             self._complete_at_s = max(self._complete_at_s, polled_at_s)
 
     def reset(self) -> None:
+        self._has_begun = True
         self._stored_index = self.shipped_ns = None
 
     def seconds(self) -> float | None:

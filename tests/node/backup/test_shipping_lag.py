@@ -69,6 +69,24 @@ async def test_a_store_that_takes_no_log_is_reported_only_once_entries_wait(tmp_
             await trio.sleep(METRICS_S)
             metrics = await exchange.cluster.http.get(exchange.config.nodes[0].api_url + "/metrics")
             assert "qaexchange_log_unshipped_seconds 211.0" in metrics.text
-        await exchange.poll_until(lambda: shipper.lag.seconds() == 0)
-        now_s += 86_400
-        assert not is_reported()
+
+        def is_idle_for_a_day():
+            nonlocal now_s
+            now_s += 86_400  # while the clock stands still, the figure is 0 even if an entry waits
+            return shipper.lag.seconds() == 0 and not is_reported()
+
+        await exchange.poll_until(is_idle_for_a_day)
+
+
+def test_a_store_that_hangs_from_the_start_is_noticed_once_entries_wait():
+    applied, now_s = 7, 1_000
+    lag = ShippingLag(lambda: applied, lambda: now_s)
+    lag.begin_poll()
+    now_s += 300
+    assert lag.seconds() == 0
+    applied += 1
+    assert lag.seconds() == 300
+
+    lag.reset()  # the store has answered, and has no backup
+    lag.begin_poll()
+    assert lag.seconds() is None
