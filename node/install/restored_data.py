@@ -14,7 +14,7 @@ from typing import Final
 from node.config.loader import ClusterConfig
 from node.errors import IdentityError, SecretsError
 from node.playback import opening
-from node.security import disk_identity
+from node.security import disk_identity, owners
 from storage import system
 from storage.files import make_directory, replace, sync_directory
 
@@ -51,6 +51,7 @@ def unpack(bundle: Path, config: ClusterConfig, name: str) -> None:
         if (place / opening.FILE).exists():
             replace(config.data_dir / opening.FILE, (place / opening.FILE).read_bytes())
         for part in parts:
+            owners.give_to(directory.stat(), part)
             system.rename(part, directory / part.name)
     sync_directory(directory)
 

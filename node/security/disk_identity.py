@@ -137,7 +137,8 @@ def load(config: ClusterConfig, name: str) -> DiskIdentity:
             "new cluster, run `qaexchange init`. If most nodes lost their disks, see chaos/runbooks/lost-quorum.md"
         ) from None
     except PermissionError as error:
-        raise IdentityError(f"{path}: cannot be read: {error.strerror}; {owners.access_advice(path)}") from error
+        advice = owners.access_advice(path, path.parent)
+        raise IdentityError(f"{path}: cannot be read: {error.strerror}; {advice}") from error
     except OSError as error:
         raise IdentityError(f"{path}: cannot be read: {error.strerror or error}") from error
     except json_files.LaterFile as error:

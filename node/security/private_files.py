@@ -10,9 +10,11 @@ import shutil
 import stat
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from node.config.loader import SECRETS_DIR
 from node.errors import SecretsError
 from node.runtime import entropy
 from node.security import owners
@@ -35,7 +37,9 @@ def read(path: Path, missing: str, *, private: bool = True) -> bytes:
     except FileNotFoundError:
         raise SecretsError(f"{path}: missing; {missing}") from None
     except PermissionError as error:
-        raise SecretsError(f"{path}: cannot be read: {error.strerror}; {owners.access_advice(path)}") from error
+        secrets_dir = next((parent for parent in path.parents[:2] if parent.name == SECRETS_DIR), None)
+        advice = owners.access_advice(path, secrets_dir)
+        raise SecretsError(f"{path}: cannot be read: {error.strerror}; {advice}") from error
     except OSError as error:
         raise SecretsError(f"{path}: cannot be read: {error.strerror or error}") from error
     if private and is_open_to_others(mode):
@@ -72,8 +76,11 @@ def replace(directory: Path, files: Mapping[str, bytes]) -> None:
     mark = f".{entropy.random_bytes(6).hex()}.tmp"
     try:
         for name, data in files.items():
-            write_new(directory / (name + mark), data)
-            owners.match_directory(directory / (name + mark))
+            new_file = directory / (name + mark)
+            write_new(new_file, data)
+            owners.match_directory(new_file)
+            with suppress(FileNotFoundError):
+                owners.give_to((directory / name).lstat(), new_file)  # if the directory belongs to root
         for name in files:
             system.rename(directory / (name + mark), directory / name)
     except BaseException:
