@@ -300,8 +300,8 @@ class BarDay:
         traded = [bar for bar in bars if bar.volume] or bars
         unit = source.day.contract.tick_units
         prices = {name: (row[name] + unit // 2) // unit for row in self._rows for name in DAY_PRICES if row.get(name)}
-        if source.day.period != DAILY:
-            prices.pop("settlement", None)  # in intraday bars, this is the day's average price so far
+        if source.day.period != DAILY and prices.pop("settlement", None):
+            source.note("the column with the settlement price is ignored, because intraday bars have a running average")
         return msgspec.structs.replace(
             source.day,
             **prices,

@@ -99,3 +99,11 @@ def test_files_whose_titles_name_their_contracts_share_one_line_of_ignored_colum
     assert "ignored columns: 'open_oi';" in line
     found, _ = read(*files, columns="open_oi=open_interest")
     assert [day.open_interest for day in found.days] == [700, 700]
+
+
+@pytest.mark.parametrize("times", [MINUTES, DAYS], ids=["minutes", "days"])
+def test_the_settlement_column_is_named_where_it_is_ignored(read, times):
+    rows = [f"TA2301,{time},5900,5900,5900,5900,3,5902" for time in times]
+    found, _ = read("\n".join(["symbol,datetime,open,high,low,close,volume,settle", *rows]), stamped="begin")
+    is_named = "settlement price is ignored" in "".join(found.report.findings())
+    assert is_named == (not found.days[0].settlement) == (times is MINUTES)
