@@ -119,7 +119,7 @@ def judge(directory: Path) -> Verdict:
     if outage is not None and outage.longest is None:
         notes.append(outage.text)
     valid = not notes
-    notes += validity.unchecked
+    notes += dict.fromkeys(validity.unchecked)
     if evidence.log.nodes:
         if unseen := ", ".join(sorted(validity.nodes.difference(evidence.log.nodes))):
             notes.append(f"no Raft log was collected from {unseen}, so the copies there were not checked")

@@ -6,7 +6,7 @@ from array import array
 from bisect import bisect_left
 from typing import Final
 
-from chaos.history import AnyRecord, Pushed
+from chaos.history import AnyRecord, Fault, Pushed
 
 PUSH_TIMEOUT_S: Final = 5.0  # a push to a connected client counts as lost after this long
 
@@ -17,9 +17,15 @@ class Connections:
     def __init__(self) -> None:
         self._begun: dict[str, array[int]] = {}  # client → lines at which it connected
         self._last: dict[str, tuple[float, float]] = {}  # client → begin and end of its last connection, in seconds
+        self._unhealed: set[int] = set()  # the numbers of faults; one that failed is never healed
 
     def record(self, line: int, record: AnyRecord) -> None:
-        if isinstance(record, Pushed):
+        if isinstance(record, Fault):
+            if record.phase == "healed":
+                self._unhealed.discard(record.number)
+            elif record.number or record.phase == "failed":
+                self._unhealed.add(record.number)
+        elif isinstance(record, Pushed):
             if record.message["type"] == "connected":
                 self._begun.setdefault(record.client, array("Q")).append(line)
                 self._last[record.client] = (record.at_s, record.at_s)
@@ -33,7 +39,9 @@ class Connections:
 
     def timed_out(self, client: str, since_s: float) -> bool:
         """Return True if the client stayed connected for longer than the push timeout after time `since_s`, so that an
-        update due at that time should have arrived.
+        update due at that time should have arrived. A run that broke off during a fault gave it no time to catch up.
         """
+        if self._unhealed:
+            return False
         begun_s, ended_s = self._last.get(client, (0.0, 0.0))
         return ended_s - max(begun_s, since_s) > PUSH_TIMEOUT_S

@@ -40,7 +40,7 @@ class ClockJump:
         async with httpx.AsyncClient(trust_env=False, timeout=NOTICED_TIMEOUT_S) as client:
             with trio.move_on_after(NOTICED_TIMEOUT_S):
                 while True:
-                    with suppress(httpx.TransportError):  # another fault may have stopped the node
+                    with suppress(httpx.TransportError, KeyError):  # the node may be down, or starting without a Date
                         date = parsedate_to_datetime((await client.get(url)).headers["date"])
                         off = (date - datetime.now(UTC)).total_seconds()
                         if abs(off - self.offset_s) < _RIGHT_S:

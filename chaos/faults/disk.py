@@ -15,6 +15,7 @@ import trio
 from chaos.disk.behaviour import Evidence
 from chaos.disk.mount import MountedDisk
 from chaos.faults import NotInjected
+from chaos.faults.process import kill_node
 from chaos.harness import Harness
 from node.local.cluster import describe_exit
 from node.observability.cluster_status import StatusPoller
@@ -22,6 +23,7 @@ from storage.record import written_bytes
 
 EVIDENCE_TIMEOUT_S: Final = 20.0  # time for a node to touch its disk; a leader does for every command
 BUSY_DISK_S: Final = 0.4  # sync latency just before a power loss
+FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.process`)
 EXIT_S: Final = 0.2  # from a fatal error until a node no longer answers
 
 
@@ -55,14 +57,16 @@ class PowerLoss:
             harness.cluster.pause(node)
         for disk in disks.values():
             disk.change(power_fails=True)
-        for node in running:
-            harness.cluster.kill(node)
         async with trio.open_nursery() as nursery:
             for node in self.nodes:
                 nursery.start_soon(self._lose, harness, node)
 
     async def _lose(self, harness: Harness, node: str) -> None:
-        self._lost[node] = await trio.to_thread.run_sync(_disk(harness, node).lose_power, self.torn)
+        if harness.cluster.is_running(node):
+            await kill_node(harness, node)
+        disk = _disk(harness, node)
+        self._lost[node] = await trio.to_thread.run_sync(disk.lose_power, self.torn)
+        await trio.to_thread.run_sync(disk.mount)  # now, so that it does not count as the node's recovery
 
     async def verify(self, harness: Harness) -> str:
         for node in self.nodes:
@@ -80,7 +84,6 @@ class PowerLoss:
 
     async def heal(self, harness: Harness) -> None:
         for node in self.nodes:
-            await trio.to_thread.run_sync(_disk(harness, node).mount)
             harness.cluster.start(node)
 
 
@@ -239,8 +242,8 @@ async def _answers_or_ends(harness: Harness, node: str) -> None:
 
 
 def _restart(harness: Harness, node: str) -> None:
-    """Start a node again if its disk's fault has made it exit."""
-    if not harness.cluster.is_running(node) and node not in harness.kept_down:
+    """Start a node again if its disk's fault has made it exit. Leave a crash for the recovery to report."""
+    if harness.cluster.exit_status(node) == FATAL and node not in harness.kept_down:
         harness.cluster.start(node)
 
 

@@ -30,7 +30,7 @@ class Kill:
 
     async def inject(self, harness: Harness) -> None:
         harness.kept_down.add(self.target)
-        await _kill(harness, self.target)
+        await kill_node(harness, self.target)
 
     async def verify(self, harness: Harness) -> str:
         return _ended_by(harness, self.target, -signal.SIGKILL)
@@ -104,7 +104,7 @@ class KillAll:
         for node in self.order:  # pause all first, because each kill waits for the exit
             harness.cluster.pause(node)
         for node in self.order:
-            await _kill(harness, node)
+            await kill_node(harness, node)
 
     async def verify(self, harness: Harness) -> str:
         left = [node.name for node in harness.config.nodes if harness.cluster.is_running(node.name)]
@@ -125,7 +125,7 @@ class KillAll:
                         await trio.sleep(0.05)
 
 
-async def _kill(harness: Harness, node: str) -> None:
+async def kill_node(harness: Harness, node: str) -> None:
     if harness.disks:  # the exit waits for a pending sync, and must not stall the clients and the proxies
         await trio.to_thread.run_sync(harness.cluster.kill, node)
     else:

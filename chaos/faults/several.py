@@ -34,5 +34,6 @@ class Several:
         return "; ".join([await fault.verify(harness) for fault in self.faults])
 
     async def heal(self, harness: Harness) -> None:
-        for fault in self.faults:
-            await fault.heal(harness)
+        async with trio.open_nursery() as nursery:
+            for fault in self.faults:
+                nursery.start_soon(fault.heal, harness)

@@ -7,12 +7,11 @@ from typing import Final
 import trio
 
 from chaos.context import FOLLOWER, LEADER, PROGRESS_TIMEOUT_S, ScenarioContext
-from chaos.faults.disk import BitFlip, FailingSyncs, FullDisk, PowerLoss, SlowSyncs
+from chaos.faults.disk import FATAL, BitFlip, FailingSyncs, FullDisk, PowerLoss, SlowSyncs
 from chaos.scenarios.scenario import Scenario
 from chaos.traffic import Stuck
 from node.local.cluster import describe_exit
 
-FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.process`)
 FREQUENT_SNAPSHOTS: Final = {"raft": {"snapshot_entries": 100}}  # so that a node soon needs more space
 _FUSE: Final = frozenset({"fuse"})
 

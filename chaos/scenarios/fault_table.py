@@ -59,7 +59,7 @@ FAULTS: Final[Mapping[str, FaultKind]] = {
     "delay": FaultKind(
         "The round trip between the nodes and the others takes `ms` longer", 5, ("node", "ms"), needs_activity=True
     ),
-    "reset": FaultKind("The node's connections to the other nodes are reset", None, _NODE),
+    "reset": FaultKind("The node's connections are reset, except a program's", None, _NODE),
     "hang-disk": FaultKind(
         "The node's syncs do not return", 5, _NODE, _DISK, "failpoints", disables=True, needs_activity=True
     ),

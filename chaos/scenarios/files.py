@@ -19,7 +19,7 @@ from chaos.scenarios.fault_table import FAULTS
 from chaos.scenarios.scenario import Scenario
 from chaos.scenarios.schedule import follow
 from chaos.scenarios.sites import LIGHT_LOAD
-from chaos.scenarios.targets import ROLES, CannotStart, Step, check_overlap
+from chaos.scenarios.targets import ROLES, CannotStart, Step, check_overlap, written_overlaps
 from chaos.workload import Size
 from node.config import default
 from node.config.loader import config_of, tables_of
@@ -168,18 +168,11 @@ def _steps(tables: Mapping[str, Any], names: Sequence[str], has_program: bool) -
 
 def _check_overlaps(steps: Sequence[Step], names: Sequence[str], has_program: bool) -> None:
     """Reject the overlaps that the file's own times and names show. The run finds the others."""
-    now_s = 0.0
-    started: list[tuple[Step, float]] = []  # each with its end
-    for index, step in enumerate(steps):
-        earlier_ends_s = [] if step.overlap else [end_s for _, end_s in started]
-        now_s = max(now_s, step.at, *earlier_ends_s)
-        started = [(other, end_s) for other, end_s in started if end_s > now_s]
+    for index, active in enumerate(written_overlaps(steps)):
         try:
-            check_overlap(step, [other for other, _ in started], names, has_program=has_program)
+            check_overlap(steps[index], [steps[earlier] for earlier in active], names, has_program=has_program)
         except CannotStart as error:
-            raise _Wrong(f"{step.fault} cannot start: {error}", "faults", index) from None
-        has_open_end = step.fault == "delay-reply" and step.seconds is None
-        started.append((step, now_s if has_open_end else now_s + step.length_s))
+            raise _Wrong(f"{steps[index].fault} cannot start: {error}", "faults", index) from None
 
 
 def _step(table: Mapping[str, Any], earliest: float, names: Sequence[str], has_program: bool) -> Step:

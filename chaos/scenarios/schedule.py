@@ -7,7 +7,7 @@ start, the active ones are healed at once, and the run is invalid.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -16,11 +16,11 @@ import trio
 from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import Fault, NotInjected
 from chaos.harness import Harness, NoLeader
-from chaos.history import THE_PROGRAM, Majority
+from chaos.history import THE_PROGRAM, Majority, Unchecked
 from chaos.history import Fault as FaultRecord
 from chaos.program.session import NoMoreOrders
 from chaos.scenarios.injectors import fault_of
-from chaos.scenarios.targets import CannotStart, Step, check_overlap, has_majority, with_names
+from chaos.scenarios.targets import CannotStart, Step, check_overlap, has_majority, with_names, written_overlaps
 from chaos.traffic import Stuck
 
 RETRY_S: Final = 1.0  # after a recovery, so that the next fault does not meet a program's retry
@@ -50,14 +50,14 @@ class _Schedule:
     async def run(self, steps: Sequence[Step]) -> None:
         began = trio.current_time()
         async with trio.open_nursery() as nursery:
-            for index, step in enumerate(steps):
+            for index, (step, expected) in enumerate(zip(steps, written_overlaps(steps), strict=True)):
                 if not step.overlap:
                     await self._recover()
                 if self._ending is not None:
                     break
                 await trio.sleep_until(began + step.at)
                 try:
-                    await self._start(step, nursery)
+                    await self._start(index, step, {earlier: steps[earlier] for earlier in expected}, nursery)
                 except NoMoreOrders as error:
                     self._ending = error
                 except CannotStart as error:
@@ -73,7 +73,7 @@ class _Schedule:
 
     def record_majority(self) -> None:
         """Write a history record if the injected faults have just taken the majority away, or given it back."""
-        exists = has_majority([fault.step for fault in self.active], self._names)
+        exists = has_majority([fault.step for fault in self.active if not fault.is_healing], self._names)
         if exists != self._has_majority:
             self._has_majority = exists
             history = self._stage.traffic.history
@@ -95,8 +95,11 @@ class _Schedule:
             self.restarted_at = -math.inf
             await trio.sleep(RETRY_S)
 
-    async def _start(self, step: Step, nursery: trio.Nursery) -> None:
-        """Inject a fault, and leave a task that heals it. Raises CannotStart, NoMoreOrders."""
+    async def _start(self, index: int, step: Step, expected: Mapping[int, Step], nursery: trio.Nursery) -> None:
+        """Inject a fault, and leave a task that heals it. By the file's times, it should overlap the steps `expected`.
+
+        Raises CannotStart, NoMoreOrders.
+        """
         has_program = self._stage.program is not None
         if step.kind.needs_program:
             check_overlap(step, [fault.step for fault in self.active], self._names, has_program=has_program)
@@ -112,12 +115,22 @@ class _Schedule:
             if self._stage.program is not None:
                 self._stage.program.tap.release()
             raise
-        injection = _Injection(step, fault_of(step, leader, self._stage, can_commit=self._has_majority), self)
+        self._note_missed_overlaps(index, step, expected)
+        fault = fault_of(step, leader, self._stage, can_commit=self._has_majority)
+        injection = _Injection(index, step, fault, self, is_before_recovery=self._needs_recovery)
         self._needs_recovery = True
         nursery.start_soon(self._keep, injection)
         await injection.injected.wait()
         with trio.move_on_after(OVERLAP_WAIT_S):
             await injection.verified.wait()
+
+    def _note_missed_overlaps(self, index: int, step: Step, expected: Mapping[int, Step]) -> None:
+        active = {fault.index for fault in self.active}
+        missed = " and ".join(other.fault for earlier, other in expected.items() if earlier not in active)
+        if missed:
+            history = self._stage.traffic.history
+            what = f"{step.fault} could start only after {missed} had ended, so that overlap was not tested"
+            history.write(Unchecked(history.now(), f"{self._place_of(index)}: {what}"))
 
     async def _catch_order(self, step: Step) -> bool:
         """Hold back a program's next order or cancel for the fault. Return False if the fault must be left out."""
@@ -140,11 +153,10 @@ class _Schedule:
             return None
         if not self._has_majority:
             return await self._stage.rig.current_leader()
-        is_overlapping = bool(self.active)
         try:
             return await self._stage.rig.leader()
         except NoLeader as error:
-            if is_overlapping:
+            if self._needs_recovery:  # which has more time, and fails the run if there is still no leader
                 raise CannotStart(str(error)) from None
             raise
 
@@ -174,9 +186,12 @@ class _Schedule:
 class _Injection:
     """Wraps a fault, to keep the schedule's list of active faults and to allow for the others in that list."""
 
+    index: int
     step: Step  # without roles
     fault: Fault
     schedule: _Schedule
+    is_before_recovery: bool  # from an earlier fault
+    is_healing: bool = False
     injected_at: float = 0.0
     injected: trio.Event = field(default_factory=trio.Event)
     verified: trio.Event = field(default_factory=trio.Event)
@@ -191,13 +206,12 @@ class _Injection:
         return self.fault.target
 
     async def inject(self, harness: Harness) -> None:
-        is_overlapping = bool(self.schedule.active)
         self.schedule.active.append(self)
         self.schedule.record_majority()
         try:
             await self.fault.inject(harness)
         except Stuck as error:  # the program's order did not commit
-            if is_overlapping:
+            if self.is_before_recovery:
                 raise NotInjected(str(error)) from None
             raise
         self.injected_at = trio.current_time()
@@ -219,7 +233,8 @@ class _Injection:
                 return evidence
 
     async def heal(self, harness: Harness) -> None:
+        self.is_healing = True  # the time that this takes counts as recovery
+        self.schedule.record_majority()
         await self.fault.heal(harness)
         self.schedule.active.remove(self)
         self.schedule.restarted_at = trio.current_time() + PROGRESS_TIMEOUT_S
-        self.schedule.record_majority()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import permutations, product
 from typing import Final
@@ -85,6 +85,18 @@ def check_overlap(step: Step, active: Sequence[Step], names: Sequence[str], *, h
     wrong_clocks = sum(len(other.nodes) for other in (step, *active) if other.fault == "clock")
     if has_program and 2 * wrong_clocks > len(names):
         raise CannotStart("a program's orders are timed by the log, so a majority of the clocks must stay right")
+
+
+def written_overlaps(steps: Sequence[Step]) -> Iterator[list[int]]:
+    """Yield for each step the indexes of the earlier ones that are still active, if nothing takes extra time."""
+    now_s = 0.0
+    ends_s: dict[int, float] = {}
+    for index, step in enumerate(steps):
+        now_s = max(now_s, step.at, *(() if step.overlap else ends_s.values()))
+        ends_s = {earlier: end_s for earlier, end_s in ends_s.items() if end_s > now_s}
+        yield list(ends_s)
+        has_open_end = step.fault == "delay-reply" and step.seconds is None
+        ends_s[index] = now_s if has_open_end else now_s + step.length_s
 
 
 def has_majority(active: Collection[Step], names: Sequence[str]) -> bool:

@@ -14,8 +14,9 @@ from chaos import campaign, directory, history
 from chaos import run as running
 from chaos.capabilities import Capability, detect
 from chaos.checkers.availability import Availability
+from chaos.checkers.connections import Connections
 from chaos.directory import Run
-from chaos.history import Done, Fault, History, Invoke, LoadEnded, Majority, OutageLimit
+from chaos.history import Done, Fault, History, Invoke, LoadEnded, Majority, OutageLimit, Pushed
 from chaos.junit import junit
 from chaos.outages import OutageMeter
 from chaos.privileges import NEEDS_ROOT
@@ -112,6 +113,15 @@ def test_the_cluster_need_not_recover_while_a_fault_is_active(last_end_s, violat
         checker.record(line, record)
     checker.finish()
     assert checker.count == violations
+
+
+@pytest.mark.parametrize(("healed_s", "is_late"), [(None, False), (2, True)])
+def test_a_run_that_breaks_off_during_a_fault_blames_no_late_event_on_the_exchange(healed_s, is_late):
+    connections = Connections()
+    ends = [Pushed(0, "trader", {"type": "connected"}), Pushed(60, "trader", {"type": "disconnected"})]
+    for line, record in enumerate(in_order(*ends, *fault("pause", 1, 1, healed_s)), 1):
+        connections.record(line, record)
+    assert connections.timed_out("trader", 1) == is_late
 
 
 def saved(run, into, limit_s=None, *, ends=True, **fields):

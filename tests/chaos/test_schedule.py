@@ -18,7 +18,7 @@ from chaos.faults.disk import FullDisk
 from chaos.faults.process import Kill
 from chaos.faults.tcp import Delay, Hold, HoldAll, RoundTrip
 from chaos.harness import Harness, NoLeader
-from chaos.history import Fault, History, Majority
+from chaos.history import Fault, History, Majority, Unchecked
 from chaos.program.session import NoMoreOrders
 from chaos.scenarios import files, schedule
 from chaos.tcp_proxy import TcpProxy
@@ -163,6 +163,7 @@ async def test_random_files_run_as_written_or_name_the_conflict(first_seed, load
             outcomes.add("rejected")
             continue
         assert conflict is None, seed
+        assert not any(isinstance(record, Unchecked) for record in cluster.records), seed
         assert cluster.times() == [pytest.approx(pair, abs=1e-5) for pair in times], seed
         waits = [index for index, fault in enumerate(faults) if index and not fault["overlap"]]
         quiet = [max(end for _, end in times[:index]) for index in (*waits, len(faults))]
@@ -210,11 +211,13 @@ async def test_a_fault_that_cannot_start_ends_the_run_on_a_healed_cluster(first,
     assert [record.label for record in cluster.faults("failed")] == [second["fault"]], "it makes the verdict invalid"
 
 
-async def test_a_missing_leader_blames_the_exchange_only_if_no_fault_is_active(load, autojump_clock):
+async def test_a_missing_leader_blames_the_exchange_only_after_a_recovery(load, autojump_clock):
     cluster = Cluster(3)
     cluster.rig.leader.side_effect = NoLeader("no node led")
     with pytest.raises(NotInjected, match="no node led"):
         await load([{"fault": "lose-packets", "percent": 99}, {"fault": "kill", "overlap": True}]).script(cluster)
+    with pytest.raises(NotInjected, match="no node led"):
+        await load([{"fault": "kill-all"}, {"fault": "kill", "at": 3, "overlap": True}]).script(cluster)
     with pytest.RaisesGroup(NoLeader):
         await load([{"fault": "kill"}]).script(cluster)
 
@@ -284,7 +287,7 @@ def silent_node(monkeypatch):
     poller = AsyncMock()
     poller.__aenter__.return_value.ask.return_value.view = None
     monkeypatch.setattr("chaos.faults.disk.StatusPoller", lambda _: poller)
-    return Harness(Mock(is_running=lambda _: False), disks={"n1": Mock()})
+    return Harness(Mock(is_running=lambda _: False, exit_status=lambda _: 70), disks={"n1": Mock()})
 
 
 async def test_a_healed_disk_does_not_restart_a_node_that_another_fault_has_killed(silent_node, autojump_clock):
@@ -297,10 +300,41 @@ async def test_a_healed_disk_does_not_restart_a_node_that_another_fault_has_kill
     silent_node.cluster.start.assert_called_once_with("n1")
 
 
-async def test_a_node_is_restarted_if_its_full_disk_ends_it_just_after_the_healing(silent_node):
-    silent_node.cluster.is_running = Mock(side_effect=[True, True, False, False])
+@pytest.mark.parametrize(("status", "restarts"), [(70, 1), (1, 0), (-11, 0)])
+async def test_a_node_that_exits_just_after_its_disk_has_healed_is_restarted_unless_it_crashed(
+    status, restarts, silent_node
+):
+    running = [True, True, False]
+    silent_node.cluster.is_running = lambda _: running.pop(0)
+    silent_node.cluster.exit_status = lambda _: None if running else status
     await FullDisk("n1").heal(silent_node)
-    silent_node.cluster.start.assert_called_once_with("n1")
+    assert silent_node.cluster.start.call_count == restarts
+
+
+async def test_a_slow_healing_counts_as_recovery(load, monkeypatch, autojump_clock):
+    async def heal(self, harness):
+        await trio.sleep(10)
+
+    monkeypatch.setattr(Harmless, "heal", heal)
+    cluster = Cluster(3)
+    await load([{"fault": "fill-disk", "node": ["n1", "n2"], "seconds": 4}]).script(cluster)
+    assert [record for record in cluster.records if isinstance(record, Majority)] == [
+        Majority(0, False),
+        Majority(4, True),
+    ]
+
+
+@pytest.mark.parametrize(("election_s", "notes"), [(1, 0), (3, 1)])
+async def test_the_verdict_says_if_an_overlap_was_missed(election_s, notes, load, autojump_clock):
+    async def leader():
+        await trio.sleep(election_s)
+        return "n2"
+
+    cluster = Cluster(3)
+    cluster.rig.leader = leader
+    await load([{"fault": "kill", "node": "n1", "seconds": 2}, {"fault": "pause", "overlap": True}]).script(cluster)
+    missed = [record.why for record in cluster.records if isinstance(record, Unchecked)]
+    assert ["pause could start only after kill had ended" in why for why in missed] == [True] * notes
 
 
 @pytest.mark.integration
