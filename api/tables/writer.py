@@ -32,5 +32,12 @@ def _cell(value: str | int | Decimal | None) -> str:
         return "" if value is None else format(Decimal(value), "f")
     if _CONVERTED.fullmatch(value) and not _KEPT_NUMBER.fullmatch(value):
         return f'="{value}"'
-    # Excel splits lines at semicolons in many locales, so what follows one starts a cell too.
-    return ";".join(f"'{part}" if _FORMULA.match(part.lstrip('"')) else part for part in value.split(";"))
+    return escape_formulas(value)
+
+
+def escape_formulas(text: str) -> str:
+    """Put a quote before text that a spreadsheet would run as a formula. The pages do the same, in `core/tables.ts`.
+
+    Excel splits lines at semicolons in many locales, so what follows one starts a cell too.
+    """
+    return ";".join(f"'{part}" if _FORMULA.match(part.lstrip('"')) else part for part in text.split(";"))

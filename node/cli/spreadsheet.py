@@ -10,6 +10,7 @@ from pathlib import Path
 
 from api.tables.problems import Unreadable
 from api.tables.reader import BYTES_MAX, HEADER_WITHIN, ROWS_MAX, Column, Row, Table, read_table
+from api.tables.writer import escape_formulas
 from node.errors import OperatorError
 
 __all__ = ["BYTES_MAX", "ROWS_MAX", "TITLES_WITHIN", "Row", "Table", "TableError", "as_text", "read", "read_file"]
@@ -51,4 +52,5 @@ def as_text(cell: str) -> str:
     >>> as_text("ada"), as_text("00123"), as_text("=1+1"), as_text("1-2"), as_text("3e5")
     ('ada', "'00123", "'=1+1", "'1-2", "'3e5")
     """
-    return f"'{cell}" if re.match(r"[=+\-@\t\r]|[\d.,:/\-\s]+(e\d+)?$", cell, re.IGNORECASE) else cell
+    is_converted = re.match(r"[\d.,:/\-\s]+(e\d+)?$", cell, re.IGNORECASE)
+    return f"'{cell}" if is_converted else escape_formulas(cell)

@@ -160,3 +160,7 @@ def test_cells_that_look_like_numbers_or_formulas_are_escaped() -> None:
         "'2e5",
         "A7-b",
     ]
+
+
+def test_a_formula_after_a_semicolon_or_a_space_is_escaped() -> None:
+    assert [as_text(text) for text in ("a;=1+1", " =1", "＝1", "a;b")] == ["a;'=1+1", "' =1", "'＝1", "a;b"]

@@ -3,15 +3,20 @@ import type { TableProblem } from './api'
 import { save } from './session'
 import { language, t } from './words'
 
-/** Format a CSV cell. Text that a spreadsheet would run as a formula is prefixed with an apostrophe. */
+const FORMULA = /^"*(\s*[=+\-@＝＋－＠]|[\t\r])/
+
+/** Put a quote before text that a spreadsheet would run, also after a semicolon, as api/tables/writer.py does. */
+const escapeFormulas = (text: string): string =>
+  text
+    .split(';')
+    .map((part) => (FORMULA.test(part) ? `'${part}` : part))
+    .join(';')
+
+/** Format a CSV cell. */
 function cell(value: string | number | null | undefined): string {
-  if (value === null || value === undefined) return ''
-  const keepsDigits = typeof value === 'string' && /^(0\d+|\d{12,})$/.test(value) // a spreadsheet would drop or round some
-  const text = keepsDigits
-    ? `="${value}"`
-    : typeof value === 'string' && /^[=+\-@\t\r]/.test(value)
-      ? `'${value}`
-      : String(value)
+  if (typeof value !== 'string') return String(value ?? '')
+  const keepsDigits = /^(0\d+|\d{12,})$/.test(value) // a spreadsheet would drop or round some
+  const text = keepsDigits ? `="${value}"` : escapeFormulas(value)
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
 }
 

@@ -2,7 +2,7 @@ import './browser'
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { instruments, mainContracts } from '../../../../api/web/src/core/state'
-import { parseNumber } from '../../../../api/web/src/core/tables'
+import { csv, parseNumber } from '../../../../api/web/src/core/tables'
 import { contestInstruments, editableName } from '../../../../api/web/src/pages/admin/contestInstruments'
 import { axisValues } from '../../../../api/web/src/parts/Line'
 import { defaultInstrument } from '../../../../api/web/src/parts/Shell'
@@ -39,6 +39,11 @@ test('the contest form shows names that it reads back', () => {
 
 test('amounts can be given in 万', () => {
   assert.deepEqual(['50万', '1.13 万', '万', '5万5'].map(parseNumber), [500_000, 11_300, undefined, undefined])
+})
+
+test('a CSV file starts no formula, whether it is split at commas or semicolons', () => {
+  const texts = ['=1', 'a;=1', ' +1', '＝1', 'a;"@b', 'a;b', '007']
+  assert.equal(csv([[...texts, -5, null]]), `'=1,a;'=1,' +1,'＝1,"a;'""@b",a;b,"=""007""",-5,`)
 })
 
 test('the tape names each date in Shanghai once', () => {
