@@ -28,6 +28,8 @@ def login(path: Path | None, name: str | None) -> None:
         user = credentials.log_in(client, username, ask_password("password"))
         file = credentials.save_login(config, username, user.token)
     typer.echo(f"Logged in as {username} ({user.user_id}), {', '.join(user.roles)}. The login is saved in {file}.")
+    if os.environ.get(credentials.TOKEN):
+        typer.echo(f"Commands use ${credentials.TOKEN} instead of this login, until you unset that variable.")
     if user.password_given:
         typer.echo("Your password was set by someone else. Change it with `qaexchange user password`.")
     if "Admin" in user.roles and user.second_factor != "set":
@@ -38,12 +40,19 @@ def logout(path: Path | None) -> None:
     """Revoke all of the current user's tokens and delete the saved login. Raises RequestFailed."""
     config = load_config(path)
     if (kept := credentials.load(config)) is None:
+        if os.environ.get(credentials.TOKEN):
+            raise RequestFailed(
+                f"no login is saved, and ${credentials.TOKEN} was not revoked. To revoke your sessions, unset it, "
+                "run `qaexchange login` and then `qaexchange logout`"
+            )
         raise RequestFailed("you are not logged in to this cluster")
     with credentials.connected(path) as client:
         try:
             with suppress(Forbidden):
                 client.me()  # a logout that is retried takes a rejected token for the effect of its first attempt
             client.logout()
+        except Forbidden as error:
+            raise RequestFailed(f"{error.message}. An API key cannot log out; unset ${credentials.TOKEN}") from error
         except Unauthenticated as error:
             credentials.forget(config)
             unset = f"unset ${credentials.TOKEN}, " if os.environ.get(credentials.TOKEN) else ""

@@ -59,3 +59,13 @@ async def test_a_command_that_runs_for_hours_renews_the_saved_login(typed, node,
             await watching.me()
     node.clock.offset_ns += 23 * HOUR_NS
     await typed("whoami", says="alice")
+
+
+async def test_login_and_logout_say_when_the_variable_is_in_the_way(typed, node, alice, monkeypatch):
+    async with TrioClient([node.url]) as owner:
+        owner.use_token(node.token(alice))
+        monkeypatch.setenv(credentials.TOKEN, (await owner.create_key("desk")).key)
+    await typed("logout", status=1, says="$QAEXCHANGE_TOKEN was not revoked")
+    await typed("login alice", piped=PASSWORD, says="Commands use $QAEXCHANGE_TOKEN instead")
+    await typed("logout", status=1, says="unset $QAEXCHANGE_TOKEN")
+    assert credentials.load(load_config(None)) is not None
