@@ -21,6 +21,7 @@ from api.errors import Forbidden, Malformed, Refused, disk_full
 from api.identity.permissions import Permission
 from api.identity.principal import Principal, numbered, order_number
 from api.ports import ReplicaPort
+from api.queries import order_risk
 from api.queries import state as queries_state
 from api.render import objects as render
 from api.schemas import trading as trading_schemas
@@ -387,6 +388,7 @@ def dry_run(machine: Machine, command: commands.PlaceOrder) -> dict[str, Any]:
         "closes_today": today_lots,
         "closes_history": history_lots,
         "max_volume": max_volume,
+        **order_risk.after_fill(machine, command, price),
     }
 
 

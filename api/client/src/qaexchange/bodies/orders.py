@@ -114,3 +114,6 @@ class DryRun(msgspec.Struct):
     closes_history: int  # lots of earlier days that it would close
     dry_run: bool = True
     max_volume: int = 0  # the most lots that this order could have; a rejection has it in `details`
+    # The account's risk ratio once this order and its working orders are filled; null for a closing order.
+    risk_ratio: Decimal | None = None
+    warning: str | None = None  # set if that ratio is critical

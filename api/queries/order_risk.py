@@ -1,0 +1,40 @@
+"""Estimates an account's risk after an opening order, for the order's dry run."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from api.render import objects as render
+from node.exchange.codes import OPEN
+from node.exchange.commands import PlaceOrder
+from node.exchange.execution import risk
+from node.exchange.funds import clearing
+from node.exchange.funds.risk_monitor import CRITICAL, level_of
+from node.exchange.machine import Machine
+from node.exchange.types import PriceType
+
+
+def after_fill(machine: Machine, order: PlaceOrder, limit_ticks: int) -> dict[str, Any]:
+    """Return the `risk_ratio` once an order and the account's working orders are filled, and a `warning` if that is
+    critical. Both are None for a closing order. Positions keep their current value.
+    """
+    if order.offset != OPEN:
+        return {"risk_ratio": None, "warning": None}
+    account, instrument = machine.accounts[order.account_id], machine.instruments[order.instrument_id]
+    # A market order reserves funds at the price limit, but it trades near the best quote.
+    quote_ticks = risk.effective_price(instrument, order.direction, int(PriceType.BEST), account)
+    price_ticks = limit_ticks
+    if quote_ticks and (limit_ticks - quote_ticks) * order.direction > 0:
+        price_ticks = quote_ticks
+    added, fee = clearing.opening_reserve(instrument, order.direction, price_ticks, order.volume)
+    if (product := account.products.get(instrument.margin_group)) is not None:
+        added = product.needs(order.direction, added)
+    margin = account.margin + account.frozen_margin + added
+    balance = account.marked_balance() - account.frozen_fee - fee
+    warning = None
+    if level_of(machine.risk, margin, balance) >= CRITICAL:
+        warning = (
+            f"after this order, the risk ratio is at least {machine.risk.critical_percent}%, which is critical; "
+            f"the exchange liquidates the account at {machine.risk.liquidation_percent}%"
+        )
+    return {"risk_ratio": render.risk_ratio(margin, balance), "warning": warning}

@@ -1,0 +1,48 @@
+"""A dry run predicts the risk ratio after an opening order, and warns if that is critical."""
+
+import random
+
+import pytest
+
+from node.exchange.commands import CancelAll, PlaceOrder
+from tests.api.exchange import COPPER, client, order
+from tests.api.rest.admin.test_previews import data
+
+DRY_RUN = "/api/order/submit?dry_run=true"
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_the_predicted_ratio_comes_true(node, seed):
+    await node.raise_rules()
+    rng, warned = random.Random(seed), []
+    _, maker = await node.add_trader("maker", cash=10**9)
+    alice, hers = await node.add_trader("alice", cash=rng.randint(1_500_000, 3_000_000))
+    async with client(node, alice) as http:
+        for is_last in (*[False] * 5, True):
+            direction, side = rng.choice([("BUY", 1), ("SELL", -1)])
+            await node.apply(CancelAll(maker, ""), PlaceOrder(maker, COPPER, -side, 0, 500, 0, 7_000))
+            terms = order(hers, direction=direction, volume=rng.randint(1, 4))
+            if is_last:
+                terms["volume"] = (await data(http.post(DRY_RUN, json=terms)))["max_volume"]
+            else:
+                terms |= rng.choice([{}, {"price": 70_000 + side * 900}, {"price": None, "price_type": "MARKET"}])
+            run = await data(http.post(DRY_RUN, json=terms))
+            assert (await data(http.post("/api/order/submit", json=terms)))["status"] == "Filled"
+            funds = await data(http.get(f"/api/account/{hers}"))
+            assert run["risk_ratio"] == funds["risk_ratio"]
+            assert bool(run["warning"]) == (funds["margin"] * 100 >= funds["balance"] * 95)
+            warned.append(bool(run["warning"]))
+    assert warned[-1] and not warned[0]
+
+
+async def test_working_orders_count_and_a_closing_order_has_no_ratio(node):
+    await node.raise_rules()
+    alice, hers = await node.add_trader("alice", cash=360_000)  # a lot needs 35,000
+    _, his = await node.add_trader("bob")
+    await node.apply(*(PlaceOrder(who, COPPER, side, 0, 1, 0, 7_000) for who, side in ((his, -1), (hers, 1))))
+    async with client(node, alice) as http:
+        assert not (await data(http.post(DRY_RUN, json=order(hers, volume=4))))["warning"]
+        await data(http.post("/api/order/submit", json=order(hers, volume=5)))
+        assert "critical" in (await data(http.post(DRY_RUN, json=order(hers, volume=4))))["warning"]
+        closing = await data(http.post(DRY_RUN, json=order(hers, direction="SELL", offset="CLOSETODAY", price=71_000)))
+        assert (closing["risk_ratio"], closing["warning"]) == (None, None)
