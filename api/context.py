@@ -108,6 +108,7 @@ class ApiContext:
     # Returns the terms that `cluster.toml` gives the new months of EXCHANGE.product, or None if it lists none.
     configured_terms: Callable[[str], Terms | None] = field(default=lambda _product_id: None)
     password_threads: int = 1  # passwords that may be hashed at once
+    next_settlement_ns: Callable[[], int] = field(default=int)  # of `[market] settle_at`; 0: none is scheduled
     # Takes a trading day and the time of its settlement. Returns True if the leader had to settle it by then.
     is_settlement_automatic: Callable[[int, int], bool] = field(default=lambda _day, _time_ns: False)
     # The cache of `api.queries.flow_values`: trading day -> the version of its history, and the result.

@@ -51,7 +51,8 @@ def _about_credit(machine: Machine, account: Account, credit: int) -> list[str]:
     if running is None or not account.margin:
         return []
     if running.everything:
-        return [f"an administrator is liquidating {account.account_id}, and no payment ends that"]
+        remedy = "POST /admin/corrections/liquidation calls it off"
+        return [f"an administrator is liquidating {account.account_id}, and no payment ends that; {remedy}"]
     missing = liquidation.amount_to_end(machine, running) - credit
     if missing <= 0:
         return []

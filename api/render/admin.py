@@ -10,8 +10,8 @@ from api.identity.permissions import role_names
 from api.render import objects as render
 from node.exchange.admin.announcements import Announcement
 from node.exchange.execution.risk import RiskParameters
-from node.exchange.funds.ledger import Account
-from node.exchange.funds.liquidation import Liquidation
+from node.exchange.funds.ledger import FEN, Account
+from node.exchange.funds.liquidation import Liquidation, amount_below, amount_to_end
 from node.exchange.funds.risk_monitor import Alert, level_of
 from node.exchange.identity.credentials import LoginSource
 from node.exchange.identity.users import User
@@ -77,6 +77,12 @@ def user_row(user: User) -> dict[str, Any]:
     }
 
 
+def owner_name(account: Account) -> str:
+    """Return the name under which an account's owner entered its contest, or else their real name or user name."""
+    entered_as = account.entrant and account.entrant.name
+    return entered_as or account.user.real_name or account.user.username
+
+
 def account_status(account: Account) -> str:
     if account.closed:
         return "closed"
@@ -122,6 +128,21 @@ def risk_row(parameters: RiskParameters, account: Account) -> dict[str, Any]:
         "risk_level": LEVELS[level_of(parameters, account.margin, balance)],
         "liquidating": account.liquidating,
     }
+
+
+def payment_needed(machine: Machine, account: Account) -> render.Number | None:
+    """Return the payment that takes an account below the liquidation level, or None if its level is below HIGH.
+
+    A liquidation that has begun to close lots ends at a lower ratio, so the payment is then the one that ends it.
+    """
+    running = machine.liquidations.running.get(account.account_id)
+    if running is not None and not running.everything:
+        units = amount_to_end(machine, running)
+    elif level(machine.risk, account) >= RiskLevel.HIGH:
+        units = amount_below(account, machine.risk.liquidation_percent)
+    else:
+        return None
+    return render.money(units + -units % FEN)
 
 
 def alert_row(alert: Alert) -> dict[str, Any]:

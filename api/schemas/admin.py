@@ -17,6 +17,7 @@ from api.schemas.trading import (
     Nanoseconds,
     NewPassword,
     PageQuery,
+    ReadQuery,
     Text,
     Units,
 )
@@ -122,6 +123,11 @@ class CreateKey(Body, frozen=True, kw_only=True):
     addresses: Annotated[list[Id], Meta(max_length=KEY_ADDRESSES_MAX)] = field(default_factory=list)
     password: str = ""  # The caller's password, if the exchange requires it for new keys.
     code: Code = ""
+
+
+class NamesQuery(ReadQuery, frozen=True, kw_only=True):
+    # Account ids and user ids, separated by commas, such as `ACC_00000001,U00000002`.
+    ids: Annotated[str, Meta(min_length=1, max_length=2_000)]
 
 
 class UserQuery(PageQuery, frozen=True, kw_only=True):

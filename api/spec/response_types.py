@@ -154,6 +154,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("GET", "/admin/market/depth/<instrument_id>"): (oversight.MarketDepth,),
     ("GET", "/admin/market/instruments/active"): (market.Instruments,),
     ("GET", "/admin/market/statistics"): (oversight.MarketStatistics,),
+    ("GET", "/admin/market/turnover"): (oversight.Turnover,),
     ("GET", "/admin/transactions"): (oversight.TransactionPage,),
     ("GET", "/admin/audit/logs"): (oversight.DecisionPage,),
     ("GET", "/admin/audit/logs/<log_id>"): (oversight.Decision,),

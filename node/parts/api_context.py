@@ -69,6 +69,7 @@ def build_context(config: ClusterConfig, name: str, clock: Clock, parts: Parts) 
         settlement_overdue_s=market.settlement.overdue_s,
         settlement_warning=market.settlement.warning,
         is_settlement_automatic=market.settlement.is_automatic,
+        next_settlement_ns=market.settlement.scheduled_ns,
         # Health
         health=health,
         server_errors=health.server_errors,

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import Any, Final, Literal
+from typing import Annotated, Any, Final, Literal
+
+from msgspec import Meta
 
 from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.queries import history_lists
 from api.queries import state as queries_state
-from api.queries.history_pages import gaps
+from api.queries.busts import without_busts
+from api.queries.history_pages import gaps, omission_notes, rows_of, run_select
 from api.render import objects as render
 from api.rest.route import Call, Result, Route, read
 from api.schemas import trading as trading_schemas
@@ -38,6 +41,10 @@ class OrdersQuery(TradesQuery, frozen=True, kw_only=True):
 class TransactionsQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
     account_id: trading_schemas.Text = ""  # Only this account's transactions.
     transaction_type: Literal["deposit", "withdraw", "bank_in", "bank_out", ""] = ""  # Only transactions of this kind.
+
+
+class TurnoverQuery(trading_schemas.ReadQuery, frozen=True, kw_only=True):
+    days: Annotated[int, Meta(ge=1, le=250)] = 30  # The number of settled days.
 
 
 def _instrument_id(call: Call, asked: str) -> str:
@@ -171,6 +178,31 @@ async def statistics(call: Call) -> Result:
     return Result({"trading_day": day, **totals, "total_turnover": render.money(turnover), "instruments": rows})
 
 
+async def turnover(call: Call) -> Result:
+    """Get the users' turnover on each of the last settled days, oldest first.
+
+    A trade between two users counts for both. Busted trades, expiries and the simulated market's own trades do not
+    count. Days whose fills the history no longer keeps are left out.
+    """
+    query: TurnoverQuery = call.query
+    days = list(call.context.machine.settlements.results)[-query.days :]
+    if not days:
+        return Result({"days": [], "notes": []})
+    sql = (
+        f"SELECT trading_day, SUM(volume) AS volume, SUM(turnover) AS turnover FROM {without_busts('fills')} AS kept "  # noqa: S608
+        f"WHERE trading_day >= {days[0]} AND trading_day <= {days[-1]} AND source <> 'EXPIRY' GROUP BY trading_day"
+    )
+    answer = await run_select(call.context, sql, {"fills": None, "market_corrections": None})
+    sums = {row["trading_day"]: row for row in await rows_of(answer)}
+    _, last_pruned = answer.pruned.get("fills", (0, 0))
+    rows = [
+        {"volume": 0, "turnover": 0, **sums.get(day, {}), "trading_day": render.day(day)}
+        for day in days
+        if day > last_pruned
+    ]
+    return Result({"days": rows, "notes": omission_notes()}, headers=gaps(call.context))
+
+
 ROUTES: Final[tuple[Route, ...]] = (
     read("/admin/market/trades", TRADES, trades, query=TradesQuery),
     read("/admin/market/orders", ORDERS, orders, query=OrdersQuery),
@@ -178,5 +210,6 @@ ROUTES: Final[tuple[Route, ...]] = (
     read("/admin/market/depth/<instrument_id>", MARKET, depth, query=trading_schemas.DepthQuery),
     read("/admin/market/instruments/active", MARKET, active),
     read("/admin/market/statistics", MARKET, statistics),
+    read("/admin/market/turnover", TRADES, turnover, query=TurnoverQuery),
     read("/admin/transactions", FUNDS, transactions, query=TransactionsQuery),
 )

@@ -6,7 +6,7 @@ import difflib
 from collections.abc import Iterator
 from typing import Any, Final, Literal
 
-from api.errors import RECORD_NOT_FOUND, NotServed, Refused
+from api.errors import RECORD_NOT_FOUND, Malformed, NotServed, Refused
 from api.identity.permissions import P, any_of
 from api.identity.redaction import describe_redacted
 from api.queries import history_lists
@@ -18,12 +18,14 @@ from api.rest.route import Call, Result, Route, read
 from api.schemas import trading as trading_schemas
 from node.exchange import rejects
 from node.exchange.commands import ADDED, SOURCE_LIMITS
+from node.exchange.identity.users import User
 from node.exchange.machine import Machine
 
 VIEW: Final = any_of(P.VIEW_AUDIT_LOGS)
 ENTRIES: Final = any_of(P.MANAGE_CLUSTER)
 OWN_ORIGINS: Final = ("", ADDED, SOURCE_LIMITS)  # instead of a client's address
 FAILED_LOGIN: Final = ("detail", '"success":false')  # recording a wrong password succeeds, so its code is 0
+SEARCHED_USERS_MAX: Final = 200
 PLAUSIBLE_NS_MIN: Final = 10**17  # in 1973; today in seconds, milliseconds or microseconds is far less
 
 
@@ -42,6 +44,9 @@ class AuditQuery(trading_schemas.PastQuery, frozen=True, kw_only=True):
     # If false, only requests from a client's address. If true, only the rest, such as the listings and the simulated
     # history that the exchange adds by itself.
     automatic: bool | None = None
+    # Only records by or about this user, account, instrument or product. If you may see users, a part of a user's
+    # name or real name is enough.
+    search: trading_schemas.Text = ""
 
 
 def _market_subjects(machine: Machine, code: str) -> list[str]:
@@ -82,6 +87,28 @@ def _account_ids(machine: Machine, subjects: list[str]) -> list[str]:
     return [account_id for user in users for account_id in user.accounts]
 
 
+async def _search_subjects(call: Call, text: str) -> list[str]:
+    """Return the ids and names that a search means. Raises Malformed if it matches too many users."""
+    machine, scanner = call.context.machine, call.services.scanner
+    subjects = await _user_subjects(call, text)
+    if call.principal.may(P.VIEW_USERS):
+        sought = text.casefold()
+
+        def is_named(user: User) -> bool:
+            return sought in user.username.casefold() or sought in user.real_name.casefold()
+
+        first_page = trading_schemas.ListQuery(page_size=SEARCHED_USERS_MAX)
+        named = await scanner.page("users", scanner.users(), first_page, lambda user: user, is_named)
+        if named["total"] > SEARCHED_USERS_MAX:
+            raise Malformed(
+                f"search {text!r} matches more than {SEARCHED_USERS_MAX} users; give more of the name",
+                zh=f"“{text}”匹配的用户超过 {SEARCHED_USERS_MAX} 个，请输入更完整的姓名",
+            )
+        for user in named["users"]:
+            subjects += user.user_id, user.username
+    return [*subjects, *_account_ids(machine, subjects), *_market_subjects(machine, text)]
+
+
 async def logs(call: Call) -> Result:
     """Search the audit trail, newest first. It records every change except orders, and every denied login or
     permission.
@@ -96,6 +123,8 @@ async def logs(call: Call) -> Result:
     if query.subject:
         subjects = await _user_subjects(call, query.subject)
         where.append(match("subject", *subjects, *_market_subjects(call.context.machine, query.subject)))
+    if query.search:
+        where.append(match(("actor", "subject"), *await _search_subjects(call, query.search)))
     if query.action:
         where.append(match("action", *stored_actions(query.action), lowercase=True))
     if query.result:

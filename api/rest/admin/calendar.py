@@ -44,7 +44,8 @@ async def session(call: Call) -> Result:
     candles = call.context.hub.market.candles
     candles.catch_up()
     began_ns = candles.opened_ns or None
-    return Result({**day, "began_ns": began_ns, "settling": running, "calendars": calendars})
+    times = {"began_ns": began_ns, "settles_at_ns": call.context.next_settlement_ns() or None}
+    return Result({**day, **times, "settling": running, "calendars": calendars})
 
 
 def _sessions(timetable: list[tuple[int, int]]) -> list[dict[str, int]]:

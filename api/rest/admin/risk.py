@@ -32,11 +32,6 @@ FUND: Final = ADMINISTER_FUNDS
 PARAMETERS: Final = any_of(P.MODIFY_INSTRUMENT)
 
 
-def _owner_name(account: Account) -> str:
-    entered_as = account.entrant and account.entrant.name
-    return entered_as or account.user.real_name or account.user.username
-
-
 def _contest_id(account: Account) -> str | None:
     if account.entrant is None or account.entrant.contest is None:
         return None
@@ -65,8 +60,9 @@ async def accounts(call: Call) -> Result:
     def row(account: Account) -> dict[str, Any]:
         owner: dict[str, str | None] = {"owner_name": None, "username": None, "contest_id": _contest_id(account)}
         if call.principal.may(P.VIEW_USERS):
-            owner.update(owner_name=_owner_name(account), username=account.user.username)
-        return admin_views.risk_row(machine.risk, account) | owner
+            owner.update(owner_name=admin_views.owner_name(account), username=account.user.username)
+        payment = {"payment_needed": admin_views.payment_needed(machine, account)}
+        return admin_views.risk_row(machine.risk, account) | owner | payment
 
     if query.riskiest_first:
         return Result(await scanner.ranked_page(query, row, wanted, _risk_ratio))

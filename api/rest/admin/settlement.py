@@ -48,11 +48,13 @@ async def prices(call: Call) -> Result:
 
 def _choice(instrument: Instrument, computed: Price) -> dict[str, Any]:
     manual = instrument.settlement_ticks
+    positions = (account.positions[instrument.instrument_id] for account in instrument.holders.values())
     return {
         "instrument_id": instrument.instrument_id,
         "default_price": render.price(instrument, computed.ticks) if computed.ticks else None,
         "settlement_price": render.price(instrument, manual) if manual else None,
         "open_interest": instrument.open_interest,
+        "held": any(position.long.volume or position.short.volume for position in positions),
         "needed": bool(instrument.open_interest and not manual and not computed.ticks),
         "source": render.price_source(PriceSource.MANUAL if manual else computed.source),
     }

@@ -42,6 +42,22 @@ async def users(call: Call) -> Result:
     return Result(await scanner.page("users", scanner.users(), query, admin_views.user_row, wanted, total))
 
 
+async def names(call: Call) -> Result:
+    """Look up the people behind account ids and user ids. Unknown ids are left out."""
+    query: schemas.NamesQuery = call.query
+    machine = call.context.machine
+    rows = []
+    for wanted in dict.fromkeys(part.strip() for part in query.ids.split(",")):
+        if (account := machine.accounts.get(wanted)) is not None:
+            found, name = account.user, admin_views.owner_name(account)
+        elif (found := machine.users.get(wanted)) is not None:
+            name = found.real_name or found.username
+        else:
+            continue
+        rows.append({"id": wanted, "user_id": found.user_id, "username": found.username, "name": name})
+    return Result({"names": rows})
+
+
 def _named(call: Call) -> User:
     user_id = call.path["user_id"]
     user = call.context.machine.users.get(user_id)
@@ -112,6 +128,7 @@ async def lift_delays(call: Call) -> Result:
 ROUTES: Final[tuple[Route, ...]] = (
     read("/admin/users", VIEW, users, query=schemas.UserQuery),
     read("/admin/users/<user_id>", VIEW, user),
+    read("/admin/names", VIEW, names, query=schemas.NamesQuery),
     write("POST", "/admin/users", CREATE, create, schemas.CreateUser),
     write("POST", "/admin/users/<user_id>/roles", ROLES, roles, schemas.SetRoles),
     write("POST", "/admin/users/<user_id>/freeze", FREEZE, freeze, schemas.Reason),

@@ -331,7 +331,11 @@ async def risk(call: Call) -> Result:
             "total_margin": summary["total_margin_used"],
             "total_balance": summary["total_balance"],
             "avg_risk_ratio": summary["risk_ratio"],
-            "high_risk_accounts": [admin_views.risk_row(machine.risk, account) for *_, account in near],
+            "high_risk_accounts": [
+                admin_views.risk_row(machine.risk, account)
+                | {"payment_needed": admin_views.payment_needed(machine, account)}
+                for *_, account in near
+            ],
         }
     )
 

@@ -15,7 +15,9 @@ from qaexchange.office import FundPage, RiskLevel
 app = group("Monitor account risk, liquidate accounts and manage the insurance fund.")
 
 
-@subcommand(app, "account_id user_id?? balance margin_used available? risk_ratio risk_level liquidating?")
+@subcommand(
+    app, "account_id user_id?? balance margin_used available? risk_ratio risk_level payment_needed? liquidating?"
+)
 def accounts(
     client: SyncClient,
     level: Annotated[RiskLevel | None, typer.Option("--level", help="Show only accounts at this risk level.")] = None,

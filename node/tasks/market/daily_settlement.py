@@ -87,6 +87,13 @@ class DailySettlement:
             return False
         return settled_ns >= due_ns(self._machine.calendars.values(), trading_day, self._settle_at)
 
+    def scheduled_ns(self) -> int:
+        """Return the time at which the leader will settle the current trading day, or 0 if it has none."""
+        machine = self._machine
+        if self._settle_at is None or not machine.trading_day or machine.playback.recorded_time:
+            return 0
+        return due_ns(machine.calendars.values(), machine.trading_day, self._settle_at)
+
     def overdue_s(self) -> int:
         """Return the seconds by which the settlement is overdue, or 0."""
         return max(0, self._late_ns() - (0 if self._settle_at is None else GRACE_NS)) // SECOND_NS

@@ -200,6 +200,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await admin.reset_password(made.user_id, "another horse")
         await of(admin, "user", made.user_id)
         await of(admin, "users")
+        await of(admin, "names", "ACC_00000001")
         theirs = (await admin.open_account("second", user_id=made.user_id)).account_id
         await admin.deposit_for(theirs, 10, remark="gift")
         await admin.withdraw_for(theirs, 10)
@@ -320,7 +321,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(trader, "market_session")
         await of(admin, "settlement_prices")
         await of(admin, "calendars")
-        for name in ("trade_statistics", "active_instruments", "market_statistics"):
+        for name in ("trade_statistics", "active_instruments", "market_statistics", "turnover"):
             assert isinstance(await getattr(admin, name)(), dict), name
         for name in ("order_queues", "market_depth"):
             assert isinstance(await getattr(admin, name)(COPPER), dict), name

@@ -161,7 +161,7 @@ OURS = {
     *(f"POST /admin/corrections/{kind}" for kind in ("cancel", "cash", "relist", "liquidation")),
     "POST /admin/settlement/preview", "POST /admin/instrument/{}/preview", "POST /admin/risk/parameters/preview",
     "GET /api/market/playback", "POST /admin/recordings", "POST /admin/playback",
-    "POST /admin/live", "POST /admin/live/stop",
+    "POST /admin/live", "POST /admin/live/stop", "GET /admin/names", "GET /admin/market/turnover",
     *(f"POST /admin/playback/{action}" for action in ("stop", "pause", "resume", "speed", "step")),
     "GET /admin/generator", "PUT /admin/generator/profile/{}", "DELETE /admin/generator/profile/{}",
     *(f"POST /admin/generator/{action}" for action in ("start", "stop", "scenario")),

@@ -52,6 +52,7 @@ from qaexchange.bodies.orders import Order as Order
 from qaexchange.bodies.pages import Page as Page
 from qaexchange.bodies.positions import Position as Position
 from qaexchange.bodies.receipts import Receipt as Receipt
+from qaexchange.bodies.users import PersonNames as PersonNames
 from qaexchange.bodies.users import UserPage as UserPage
 from qaexchange.bodies.users import UserRow as UserRow
 from qaexchange.requests import Amount

@@ -147,3 +147,8 @@ async def test_a_settlement_is_automatic_only_from_its_configured_time():
     assert not task.is_automatic(TUESDAY, at("05T15:29"))
     assert not task.is_automatic(WEDNESDAY, at("05T15:31"))
     assert not Exchange("05T10:00", settle_at="").task.is_automatic(TUESDAY, at("05T23:00"))
+
+
+async def test_the_scheduled_time_is_known_only_with_settle_at(autojump_clock):
+    assert Exchange("05T10:00").task.scheduled_ns() == at("05T15:30")
+    assert Exchange("05T10:00", settle_at="").task.scheduled_ns() == 0

@@ -62,3 +62,18 @@ class UserPage(Page):
     """A page of users."""
 
     items: list[UserRow] = msgspec.field(name="users")
+
+
+class PersonName(msgspec.Struct):
+    """The person behind an account id or a user id."""
+
+    id: str  # the id that was asked for
+    user_id: str
+    username: str
+    name: str  # the name on the contest's roster, or else the real name, or else the user name
+
+
+class PersonNames(msgspec.Struct):
+    """The people behind account ids and user ids."""
+
+    names: list[PersonName]

@@ -51,6 +51,10 @@ class AdminCalls:
     def user(self, user_id: str) -> o.UserRow:
         """Return one user."""
 
+    @get("/admin/names")
+    def names(self, ids: str) -> o.PersonNames:
+        """Return the people behind account ids and user ids, which are separated by commas."""
+
     @write("POST", "/admin/users", share=PASSWORD)
     def create_user(
         self,
@@ -798,6 +802,7 @@ class AdminCalls:
         page: int = 1,
         page_size: int = 50,
         automatic: bool | None = None,
+        search: str | None = None,
     ) -> o.Report:
         """List audit records with their user, action, address and log index, newest first.
 
@@ -827,6 +832,10 @@ class AdminCalls:
     @get("/admin/market/statistics")
     def market_statistics(self) -> o.Report:
         """Return the trading day's statistics for all instruments."""
+
+    @get("/admin/market/turnover", share=QUESTION)
+    def turnover(self, *, days: int = 30) -> o.Report:
+        """Return the users' turnover on each of the last settled days, oldest first."""
 
     @get("/admin/monitoring/<subject>")
     def monitoring(

@@ -144,6 +144,7 @@ class TradingDay(msgspec.Struct):
     # the last settled day, if the exchange settled it by itself; set on that date, and until the open day's date
     settled_automatically: str | None = None
     settled_today: str | None = None  # the last settled day, if its settlement ran today (in Shanghai)
+    settles_at_ns: int | None = None  # when `[market] settle_at` will settle this day; null if that does not apply
 
 
 class HolidaysAdded(msgspec.Struct):

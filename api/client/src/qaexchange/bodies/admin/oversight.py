@@ -112,6 +112,21 @@ class MarketStatistics(msgspec.Struct):
     instruments: list[InstrumentDay]
 
 
+class DayTurnover(msgspec.Struct):
+    """What the users traded on one settled day."""
+
+    trading_day: str
+    volume: int  # lots
+    turnover: Decimal  # yuan
+
+
+class Turnover(msgspec.Struct):
+    """The users' turnover on the last settled days, oldest first."""
+
+    days: list[DayTurnover]
+    notes: list[str]  # what the node's history lacks
+
+
 class Decision(msgspec.Struct):
     """One record of the audit log: who requested which action, and whether it succeeded. Orders are not audited.
 

@@ -26,6 +26,9 @@ class RiskRow(msgspec.Struct):
     owner_name: str | None = None  # only in /admin/risk/accounts, for a caller who may see users
     username: str | None = None  # set together with `owner_name`
     contest_id: str | None = None  # only in /admin/risk/accounts
+    # Yuan that take the account below the liquidation level at the current prices, or 0 if it is below. If the
+    # exchange is liquidating it, they end that. Null below the level `high`.
+    payment_needed: Decimal | None = None
 
 
 class RiskPage(Page):

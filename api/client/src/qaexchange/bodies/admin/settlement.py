@@ -37,6 +37,7 @@ class SettlementChoice(msgspec.Struct):
     open_interest: int
     needed: bool  # there are open positions but no price, which blocks settlement
     source: str | None = None  # the rule that produces the price: manual, day_average, quotes, benchmark_ratio, ...
+    held: bool = False  # a user has a position in it; `open_interest` also counts the simulated market's
 
 
 class SettlementPrices(msgspec.Struct):

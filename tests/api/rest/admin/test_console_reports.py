@@ -1,0 +1,131 @@
+"""The figures that the console shows: names, payments, held contracts and turnover."""
+
+# ruff: noqa: F811 (fixtures)
+
+import random
+from decimal import Decimal
+
+import pytest
+
+from node.exchange import commands
+from node.exchange.types import InstrumentStatus, Role
+from tests.api.diff.test_accounts import settle
+from tests.api.exchange import COPPER
+from tests.api.rest.admin.test_liquidation_warnings import liquidated
+from tests.api.rest.admin.test_previews import data, office  # noqa: F401 (a fixture)
+from tests.api.rest.trading.test_contests import ask, open_cup
+
+FEN = Decimal("0.01")
+
+
+async def risk_of(office, account_id):
+    rows = (await data(office.get("/admin/risk/accounts")))["accounts"]
+    return next(row for row in rows if row["account_id"] == account_id)
+
+
+async def adjust(office, amount):
+    body = {"account_id": office.thin, "amount": float(amount), "reason": "a test"}
+    await data(office.post("/admin/corrections/cash", json=body))
+
+
+@pytest.mark.parametrize("is_closed", [True, False])
+async def test_the_payment_needed_ends_a_liquidation_and_one_fen_less_does_not(node, office, is_closed):
+    assert (await risk_of(office, office.rich))["payment_needed"] is None
+    high = await risk_of(office, office.thin)
+    assert (high["risk_level"], high["payment_needed"]) == ("high", 0)
+    if is_closed:
+        await node.apply(commands.SetInstrumentStatus(COPPER, InstrumentStatus.CLOSED))
+    rng = random.Random(1)
+    for _ in range(3):
+        balance = (await risk_of(office, office.thin))["balance"]
+        await adjust(office, rng.randint(1, 7_000_000) * FEN - balance)  # the margin is 70,000
+        assert await liquidated(node) == [office.thin]
+        payment = (await risk_of(office, office.thin))["payment_needed"]
+        (listed,) = (await data(office.get("/api/data/statistics/risk")))["high_risk_accounts"]
+        assert listed["payment_needed"] == payment
+        if payment > FEN:
+            await adjust(office, payment - FEN)
+        assert await liquidated(node) == [office.thin]
+        await adjust(office, FEN)
+        assert await liquidated(node) == []
+
+
+async def test_an_administrators_liquidation_asks_only_for_the_payment_to_the_level(node, office):
+    await node.apply(commands.ForceLiquidate(office.thin, "no answer"))
+    await adjust(office, -10_965)  # leaves 69,000 for a margin of 70,000
+    assert (await risk_of(office, office.thin))["payment_needed"] == Decimal("1000.01")
+
+
+async def test_only_those_who_may_see_users_get_names(node):
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    officer, _ = await node.add_trader("officer", role=Role.RISK_MANAGER)
+    ada, *_ = await open_cup(node, root)
+    path = f"/admin/names?ids={ada['account_id']},{root},ACC_99999999,MARKET,{root}"
+    assert (await ask(node, root, "GET", path))["names"] == [
+        {"id": ada["account_id"], "user_id": ada["user_id"], "username": "007", "name": "Ada"},
+        {"id": root, "user_id": root, "username": "root", "name": "root"},
+    ]
+    await ask(node, officer, "GET", path, 403)
+
+
+@pytest.mark.integration
+async def test_the_audit_search_takes_real_names_only_from_those_who_may_see_users(node):
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    officer, _ = await node.add_trader("officer", role=Role.RISK_MANAGER)
+    *_, chen = await open_cup(node, root)
+    account = chen["account_id"]
+    await ask(node, root, "POST", f"/admin/accounts/{account}/freeze", freeze_type="trading", reason="late")
+
+    async def subjects(user, text):
+        logs = (await ask(node, user, "GET", f"/admin/audit/logs?search={text}"))["logs"]
+        assert "陈静" not in str(logs)
+        return {record["subject"] for record in logs}
+
+    assert account in await subjects(root, "陈")
+    assert account not in await subjects(root, "ada")
+    assert await subjects(officer, "陈静") == set()
+    assert account in await subjects(officer, "009") & await subjects(officer, account)
+    assert await subjects(officer, "cu") == {COPPER}
+
+
+async def test_the_price_list_marks_the_contracts_that_users_hold(node, office):
+    async def held():
+        return [
+            row["instrument_id"]
+            for row in (await data(office.get("/admin/settlement/prices")))["prices"]
+            if row["held"]
+        ]
+
+    assert await held() == [COPPER]
+    await node.apply(
+        *(commands.PlaceOrder(who, COPPER, side, 2, 2, 0, 7_000) for who, side in ((office.rich, 1), (office.thin, -1)))
+    )
+    assert await held() == []
+
+
+@pytest.mark.integration
+async def test_the_turnover_counts_both_sides_on_settled_days_without_busts(node, office):
+    assert (await data(office.get("/admin/market/turnover")))["days"] == []
+    (_, buyer), (_, seller) = await node.add_trader("buyer"), await node.add_trader("seller")
+    rng, expected = random.Random(2), []
+    await settle(node, 7_000)
+
+    async def trade():
+        lots, ticks = rng.randint(1, 5), rng.randint(6_995, 7_005)
+        await node.apply(
+            *(commands.PlaceOrder(who, COPPER, side, 0, lots, 0, ticks) for who, side in ((buyer, 1), (seller, -1)))
+        )
+        return 2 * lots * 5 * ticks * 10
+
+    for count in 3, 0, 2:
+        expected.append(sum([await trade() for _ in range(count)]))
+        await trade()
+        newest, *_ = (await data(office.get("/admin/market/trades")))["trades"]
+        bust = {"instrument_id": COPPER, "trade_id": newest["trade_id"], "reason": "a typo"}
+        await data(office.post("/admin/corrections/bust", json=bust))
+        await settle(node, 7_000)
+    await trade()  # on the open day
+    days = (await data(office.get("/admin/market/turnover?days=3")))["days"]
+    assert [day["turnover"] for day in days] == expected
+    settled = (await data(office.get("/admin/settlement/history")))["settlements"]
+    assert [day["trading_day"] for day in days] == [day["settlement_date"] for day in reversed(settled[:3])]
