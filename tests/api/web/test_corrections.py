@@ -43,7 +43,7 @@ def test_bust_and_settlement_forms_reach_their_routes(open_page: OpenPage, marke
     page.get_by_label("Trade ID").fill(trade["trade_id"])
     page.get_by_label("Reason").fill("typo")
     page.get_by_role("button", name="Preview").click()
-    expect(page.get_by_text(f"{name} · {hers}: Equity")).to_be_visible()
+    expect(page.get_by_text(f"{name} {hers}: Equity")).to_be_visible()
     page.get_by_role("button", name="Confirm correction").click()
     expect(page.get_by_text("The correction was made")).to_be_visible()
     assert call(buyer, "GET", f"/api/account/{hers}")["margin"] == 0

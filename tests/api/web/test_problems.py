@@ -19,6 +19,6 @@ def test_the_overview_shows_each_problem_once_and_as_text(open_page, market):
     page = open_page("admin/overview", market.login("admin", market.cluster.administrator_password or ""))
     page.route("**/api/cluster*", with_problem)
     page.reload()
-    expect(page.get_by_text("Current problems")).to_be_visible()
+    expect(page.get_by_role("region", name="Cluster")).to_contain_text("1 problem")
     expect(page.locator("p.wrong", has_text="no space")).to_have_text(["n2: <b>no space</b>"])
     page.unroute_all(behavior="wait")

@@ -23,20 +23,26 @@ export interface QueryState<T> {
 /** Return a function that reads a path, and tries again while the exchange is busy. Each read replaces the last one. */
 function useRead() {
   const latest = useRef<AbortController>(undefined)
+  const pending = useRef<AbortSignal>(undefined)
   const read = useCallback(<T>(path: string, done: (data: T) => void, failed: (message: string) => void) => {
     latest.current?.abort()
     const { signal } = (latest.current = new AbortController())
-    patiently(() => call<T>('GET', path), signal, failed).then(
-      (data) => signal.aborted || done(data),
-      (error: Error) => signal.aborted || failed(error.message),
-    )
+    pending.current = signal
+    patiently(() => call<T>('GET', path), signal, failed)
+      .then(
+        (data) => signal.aborted || done(data),
+        (error: Error) => signal.aborted || failed(error.message),
+      )
+      .finally(() => {
+        if (pending.current === signal) pending.current = undefined
+      })
   }, [])
-  return { read, stop: () => latest.current?.abort() }
+  return { read, stop: () => latest.current?.abort(), isReading: () => !!pending.current }
 }
 
 export function useQuery<T>(path: string | undefined, every_ms = 0): QueryState<T> {
   const [found, setState] = useState<{ path?: string; data?: T; error: string }>({ error: '' })
-  const { read, stop } = useRead()
+  const { read, stop, isReading } = useRead()
   const refetch = useCallback(() => {
     if (path)
       read<T>(
@@ -49,7 +55,7 @@ export function useQuery<T>(path: string | undefined, every_ms = 0): QueryState<
     refetch()
     const timer = every_ms
       ? setInterval(() => {
-          if (!document.hidden) refetch()
+          if (!document.hidden && !isReading()) refetch() // replacing a slow read would hide its answer or error
         }, every_ms)
       : 0
     return () => {

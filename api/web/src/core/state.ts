@@ -190,12 +190,8 @@ async function socketOpened(): Promise<void> {
   mayHaveMissed = connection.peek() !== 'live'
 }
 
-async function loadMarket(): Promise<void> {
-  const [user, listed] = await Promise.all([
-    call<User>('GET', '/api/auth/me'),
-    fetchInstruments('?live=true'),
-    loadMainContracts(),
-  ])
+async function loadMarket(profile: Promise<User>): Promise<void> {
+  const [user, listed] = await Promise.all([profile, fetchInstruments('?live=true'), loadMainContracts()])
   batch(() => {
     me.value = user
     setListed(listed)
@@ -207,8 +203,12 @@ async function load(withMarket: boolean): Promise<void> {
   backlog ??= []
   const id = userId()
   const own = (resource: string, query = '') => call<never>('GET', `/api/${resource}/${id}${query}`)
-  const market = Promise.all([withMarket && loadMarket(), compareClocks()])
+  const profile = withMarket ? call<User>('GET', '/api/auth/me') : Promise.resolve(me.peek()!)
+  const market = Promise.all([withMarket && loadMarket(profile), compareClocks()])
   await Promise.race([market.then(() => new Promise(() => {})), socketOpened()]) // a failed `market` ends the wait too
+  // A risk manager may list no trades, and a settlement clerk no orders either.
+  const { permissions } = await profile
+  const mayList = (rows: string) => permissions.includes(`ViewOwn${rows}`) || permissions.includes(`ViewAll${rows}`)
   const [
     { accounts: found },
     { positions: openPositions },
@@ -219,9 +219,9 @@ async function load(withMarket: boolean): Promise<void> {
   ] = await Promise.all([
     call<{ accounts: Account[] }>('GET', `/api/user/${id}/accounts`),
     own('position') as Promise<{ positions: Position[] }>,
-    own('order/user', `?page_size=${PAGE}`) as Promise<{ orders: Order[] }>,
-    fetchWorkingOrders(id),
-    own('trades/user', `?page_size=${PAGE}`) as Promise<{ trades: Trade[] }>,
+    mayList('Orders') ? (own('order/user', `?page_size=${PAGE}`) as Promise<{ orders: Order[] }>) : { orders: [] },
+    mayList('Orders') ? fetchWorkingOrders(id) : [],
+    mayList('Trades') ? (own('trades/user', `?page_size=${PAGE}`) as Promise<{ trades: Trade[] }>) : { trades: [] },
     call<{ announcements: Announcement[] }>('GET', '/api/announcements?only_active=true&page_size=20'),
     market,
   ])

@@ -1,9 +1,11 @@
 /** The order ticket's settings, and the orders that they describe. A button's label and its request both come from `plan`. */
 import { signal } from '@preact/signals'
-import type { Instrument } from './api'
+import type { DryRun, Instrument } from './api'
+import { percent } from './format'
 import { showResult, showWorking } from './results'
+import { ApiError, call } from './session'
 import { connection } from './socket'
-import { heldPositions, lastPrice, tick } from './state'
+import { account, heldPositions, lastPrice, tick } from './state'
 import {
   closingParts,
   describeOrder,
@@ -157,6 +159,23 @@ export function plan(instrument: Instrument, direction: Direction, mode = offset
   }))
 }
 
+/** Check an order without placing it. Throws ApiError if the exchange would reject it. */
+export function dryRun(account_id: string, { stop_loss: _, take_profit: __, ...order }: Terms): Promise<DryRun> {
+  return call<DryRun>('POST', '/api/order/submit?dry_run=true', { account_id, ...order })
+}
+
+/** Return a warning if an order would take the account to the critical risk level, or else an empty string. */
+async function riskWarning(account_id: string, order: Terms): Promise<string> {
+  if (order.offset !== 'OPEN') return ''
+  try {
+    const { warning, risk_ratio } = await dryRun(account_id, order)
+    return warning ? `${t('ratioAfter')}: ${percent(risk_ratio)}\n${t('criticalAfter')}` : ''
+  } catch (error) {
+    if (error instanceof ApiError) return '' // the order itself gets the same answer
+    throw error
+  }
+}
+
 /** Send the ticket's orders in sequence. It stops at one that is rejected or cancelled, so a failed close never opens a position. */
 export async function send(
   instrument: Instrument,
@@ -167,15 +186,22 @@ export async function send(
   const [ids, lines]: [string[], string[]] = [[], []]
   try {
     const orders = plan(instrument, direction, mode, at)
-    if (volume.value > confirmAbove.value && !confirm(t('confirmLots', volume.value))) return
+    const { account_id } = account.value!
+    const largeOrder = volume.value > confirmAbove.value ? t('confirmLots', volume.value) : ''
     showWorking()
     for (const [index, order] of orders.entries()) {
-      const result = await submit(order)
+      const warning = await riskWarning(account_id, order) // only now, because an earlier part may free margin
+      const question = [warning, index ? '' : largeOrder].filter(Boolean).join('\n\n')
+      if (question && !confirm(question)) {
+        lines.push(index ? t('restNotSent') : '')
+        break
+      }
+      const result = await submit(order, account_id)
       ids.push(result.order_id)
       lines.push(describeOrder(order, result))
       if (result.cancel_reason && index < orders.length - 1) throw new Error(t('restNotSent'))
     }
-    showResult(lines.join('\n'), false, ids)
+    showResult(lines.join('\n'), false, ids.length === orders.length ? ids : undefined)
   } catch (error) {
     showResult([...lines, (error as Error).message].join('\n'), true)
   }

@@ -13,27 +13,36 @@ import Publish from './admin/Publish'
 import Risk from './admin/Risk'
 import Sessions from './admin/Sessions'
 import Settlement from './admin/Settlement'
+import { withSideBar } from './admin/SideBar'
 import Simulation from './admin/Simulation'
 import Users from './admin/Users'
 import Contest from './contests/Contest'
 import Ctp from './Ctp'
 import '../parts/shared'
+import styles from '../styles/console.css' with { type: 'text' }
+
+// As text, the styles stay out of the style sheet that every trader loads.
+const sheet = new CSSStyleSheet()
+sheet.replaceSync(styles)
+document.adoptedStyleSheets = [sheet]
 
 export const PAGES: Readonly<Record<string, ComponentType<{ path: string[] }>>> = {
   contest: Contest,
-  'admin/contests': Contests,
-  'admin/overview': Overview,
-  'admin/market': Market,
-  'admin/instruments': Instruments,
-  'admin/simulation': Simulation,
-  'admin/sessions': Sessions,
-  'admin/users': Users,
-  'admin/accounts': Accounts,
-  'admin/risk': Risk,
-  'admin/settlement': Settlement,
-  'admin/corrections': Corrections,
-  'admin/announcements': Publish,
-  'admin/audit': Audit,
-  'admin/nodes': Nodes,
+  ...withSideBar({
+    'admin/contests': Contests,
+    'admin/overview': Overview,
+    'admin/market': Market,
+    'admin/instruments': Instruments,
+    'admin/simulation': Simulation,
+    'admin/sessions': Sessions,
+    'admin/users': Users,
+    'admin/accounts': Accounts,
+    'admin/risk': Risk,
+    'admin/settlement': Settlement,
+    'admin/corrections': Corrections,
+    'admin/announcements': Publish,
+    'admin/audit': Audit,
+    'admin/nodes': Nodes,
+  }),
   ctp: Ctp,
 }

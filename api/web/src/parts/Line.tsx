@@ -33,12 +33,14 @@ export function Line({
   label,
   show,
   floor,
+  ceiling,
   leastStep = 0.1,
 }: {
   points: Point[]
   label: string
   show: (value: number) => string
   floor?: number
+  ceiling?: number // the axis reaches at least this value, so that a line of zeros lies at the bottom
   leastStep?: number // between two values of the axis; `show` must tell them apart
 }) {
   const [over, hover] = useState<number>()
@@ -46,7 +48,7 @@ export function Line({
   const values = points.map((one) => one.value)
   const [low, high] = [Math.min(...values, floor ?? Infinity), Math.max(...values, floor ?? -Infinity)]
   const x = (i: number) => (i * WIDE) / (points.length - 1)
-  const axis = axisValues(low, high, leastStep)
+  const axis = axisValues(low, Math.max(high, ceiling ?? high), leastStep)
   const top = axis[0]!
   const span = top - axis.at(-1)!
   const y = (value: number) => (span ? ((top - value) / span) * HIGH : HIGH / 2)

@@ -1,5 +1,6 @@
 /** Generic table with responsive columns, CSV export, and sorting and filtering stored in the URL. */
 import { Fragment, type ComponentChildren } from 'preact'
+import { useState } from 'preact/hooks'
 import { filter, route } from '../core/route'
 import { saveCsv } from '../core/tables'
 import { t, type Word } from '../core/words'
@@ -26,6 +27,8 @@ interface Props<T> {
   open?: ((row: T) => void) | undefined
   group?: (row: T) => string // the heading above consecutive rows, while no column sorts them
   exportable?: boolean // false hides the CSV button
+  pageSize?: number // rows on one page; the CSV file has all pages
+  search?: { name: string; hint: Word } // the caller searches on the server, for this URL parameter
   small?: boolean // compact variant without a toolbar
 }
 
@@ -45,11 +48,13 @@ export function List<T>({
   small,
   group,
   exportable = true,
+  pageSize = Infinity,
+  search,
 }: Props<T>) {
   const query = small ? new URLSearchParams() : route.value.query
   const [sort, needle] = [query.get(`${name}.sort`) ?? '', (query.get(`${name}.q`) ?? '').toLowerCase()]
   let shown = [...(rows ?? [])]
-  if (needle)
+  if (needle && !search)
     shown = shown.filter((row) =>
       columns.some((column) =>
         String(column.of(row) ?? '')
@@ -62,6 +67,17 @@ export function List<T>({
     const way = sort.startsWith('-') ? -1 : 1
     shown.sort((a, b) => way * compare(sorted.of(a), sorted.of(b)))
   }
+  const searchName = search?.name ?? `${name}.q`
+  const view = [sort, query.get(searchName)].join() // another order or search starts at the first page
+  const [chosen, choose] = useState({ view, first: 0 })
+  const first = chosen.view === view && chosen.first < shown.length ? chosen.first : 0
+  const page = shown.slice(first, first + pageSize)
+  const pageButton = (label: Word, start: number) => (
+    <button type="button" disabled={start < 0 || start >= shown.length} onClick={() => choose({ view, first: start })}>
+      {t(label)}
+    </button>
+  )
+  const filterHint = total !== undefined && rows && total > rows.length ? 'filterShown' : 'filter'
   const numeric = new Set(columns.filter((column) => shown.some((row) => typeof column.of(row) === 'number')))
   const table = () =>
     saveCsv([columns.map(heading), ...shown.map((row) => columns.map((column) => column.of(row)))], name)
@@ -73,10 +89,10 @@ export function List<T>({
         <div class="tools">
           <input
             type="search"
-            aria-label={t('filter')}
-            placeholder={t(total !== undefined && rows && total > rows.length ? 'filterShown' : 'filter')}
-            value={needle}
-            onInput={(e) => filter(`${name}.q`, e.currentTarget.value)}
+            aria-label={t(search ? 'find' : 'filter')}
+            placeholder={t(search?.hint ?? filterHint)}
+            value={query.get(searchName) ?? ''}
+            onInput={(e) => filter(searchName, e.currentTarget.value)}
           />
           {tools}
           <span class="dim">
@@ -121,9 +137,9 @@ export function List<T>({
             </tr>
           </thead>
           <tbody>
-            {shown.map((row, at) => (
+            {page.map((row, at) => (
               <Fragment key={id(row)}>
-                {group && !sorted && (!at || group(shown[at - 1]!) !== group(row)) && (
+                {group && !sorted && (!at || group(page[at - 1]!) !== group(row)) && (
                   <tr class="group">
                     <th scope="rowgroup" colSpan={columns.length + (actions ? 1 : 0)}>
                       {group(row)}
@@ -164,6 +180,15 @@ export function List<T>({
         </table>
         {!shown.length && !error && <p class="empty">{rows ? t('nothing') : '…'}</p>}
       </div>
+      {shown.length > pageSize && (
+        <div class="ends pager">
+          <span class="dim">
+            {first + 1}–{first + page.length} / {shown.length}
+          </span>
+          {pageButton('previousPage', first - pageSize)}
+          {pageButton('nextPage', first + pageSize)}
+        </div>
+      )}
       {more && (
         <button type="button" class="more" onClick={more}>
           {t('more')}

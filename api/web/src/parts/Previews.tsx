@@ -7,6 +7,7 @@ import { useQuery } from '../core/queries'
 import { href } from '../core/route'
 import { call } from '../core/session'
 import { t, type Word } from '../core/words'
+import { personColumn } from '../pages/admin/People'
 import { Loading, Pairs, Panel } from './Layout'
 import { List } from './List'
 
@@ -46,11 +47,11 @@ function Effects({
         small
         name={t(name)}
         rows={rows}
+        pageSize={5}
         id={(one) => one.account_id}
         columns={[
-          { title: 'account', of: (o) => o.account_id },
-          { title: 'owner', of: (o) => o.username },
-          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
+          personColumn<AccountEffect>('account', (o) => o.account_id),
+          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance), rank: 2 },
           ...(prices
             ? [
                 {
@@ -61,12 +62,17 @@ function Effects({
                 } as const,
               ]
             : []),
-          { title: 'margin', of: (o) => o.margin, show: (o) => `${money(o.margin_before)} → ${money(o.margin)}` },
+          {
+            title: 'margin',
+            of: (o) => o.margin,
+            show: (o) => `${money(o.margin_before)} → ${money(o.margin)}`,
+            rank: 2,
+          },
           { title: 'riskRatio', of: (o) => o.risk_ratio, show: (o) => percent(o.risk_ratio), rank: 2 },
           {
             title: 'riskLevel',
             of: (o) => `${t(o.risk_level_before as Word)} → ${t(o.risk_level as Word)}`,
-            tone: (o) => (o.risk_level === 'liquidation' ? 'wrong' : ''),
+            tone: (o) => (o.risk_level === 'liquidation' ? 'wrong' : 'wraps'),
           },
         ]}
       />
@@ -92,7 +98,6 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
   return (
     <Panel
       title="preview"
-      wide
       tools={
         <button type="button" class="quiet" onClick={() => request(requested + 1)}>
           {t('refreshPreview')}

@@ -24,6 +24,7 @@ import {
 } from '../core/state'
 import { language, t, type Word } from '../core/words'
 import { BracketDialog } from './BracketDialog'
+import { consoleGroups } from './consolePages'
 import { ContestBar, ownContests } from './ContestBar'
 import { Bell, RiskBanner, Toasts } from './Notifications'
 import { PlaybackBar } from './PlaybackBar'
@@ -55,22 +56,6 @@ const MORE: Entry[] = [
   ['ctp', 'ctp'],
   ['me', 'settings'],
   ['words', 'glossary'],
-]
-const ADMIN: (readonly [...Entry, ...permissions: string[]])[] = [
-  ['admin/contests', 'contests', 'CreateUser'],
-  ['admin/overview', 'overview', 'ViewMonitoring'],
-  ['admin/market', 'wholeMarket', 'ViewAllOrders'],
-  ['admin/instruments', 'instruments', 'CreateInstrument', 'ModifyInstrument'],
-  ['admin/simulation', 'simulation', 'ModifyInstrument'],
-  ['admin/sessions', 'sessions', 'ViewMonitoring'],
-  ['admin/users', 'users', 'ViewUsers'],
-  ['admin/accounts', 'accounts', 'ViewAllAccounts'],
-  ['admin/risk', 'risk', 'ViewRisk'],
-  ['admin/settlement', 'settlement', 'ExecuteSettlement'],
-  ['admin/corrections', 'corrections', 'FreezeAccount', 'DepositWithdraw', 'CreateInstrument', 'ForceLiquidate'],
-  ['admin/announcements', 'publish', 'ManageAnnouncements'],
-  ['admin/audit', 'audit', 'ViewAuditLogs'],
-  ['admin/nodes', 'nodes', 'ManageCluster'],
 ]
 
 const CLOCK_MS = 5_000
@@ -133,7 +118,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
       {t(name)}
     </a>
   )
-  const adminPages = ADMIN.filter(([, , ...permissions]) => hasPermission(...permissions))
+  const adminPages = consoleGroups().flatMap((group) => group.pages)
   const isStudent = !!ownContests.value?.length && !adminPages.length
   const tabs = TRADE.filter(([path]) => !isStudent || path !== 'cluster')
   const banner = announcements.value.find(
@@ -172,8 +157,13 @@ export function Shell({ children }: { children: ComponentChildren }) {
               {MORE.filter(([path]) => token.value || path === 'words').map(entry)}
             </div>
           </details>
+          {adminPages[0] && (
+            <a class="console-link" {...link('admin')} href={`#/${adminPages[0][0]}`}>
+              {t('administration')}
+            </a>
+          )}
           {adminPages.length > 0 && (
-            <details class="menu">
+            <details class="menu console-menu">
               <summary>
                 <TabIcon name="admin" />
                 {t('administration')}

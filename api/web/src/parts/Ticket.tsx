@@ -1,10 +1,10 @@
 /** Order ticket. Each button lists the orders that it sends, and a dry run shows their margin and fees. */
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { DryRun, Instrument } from '../core/api'
+import type { Instrument } from '../core/api'
 import { keyLabel, keyOf, oneKeyOrders, searchedContract } from '../core/keys'
-import { money, price as formatPrice } from '../core/format'
+import { money, percent, price as formatPrice } from '../core/format'
 import { lastResult } from '../core/results'
-import { ApiError, call } from '../core/session'
+import { ApiError } from '../core/session'
 import { account, hasPermission, orders } from '../core/state'
 import {
   KINDS,
@@ -13,6 +13,7 @@ import {
   PRICE_MODES,
   bracketTicks,
   closableLots,
+  dryRun,
   fixedPrice,
   followBook,
   kind,
@@ -45,21 +46,25 @@ interface Cost {
   fee?: number
   available?: number
   most?: number
+  ratio?: number | null
+  isCritical?: boolean
   reason?: string
 }
 
 /** Dry-run orders and add up their cost. `most` is the largest volume that the last of them could have. */
-async function dryRun(account_id: string, planned: Terms[]): Promise<Cost> {
+async function costOf(account_id: string, planned: Terms[]): Promise<Cost> {
   const cost = { margin: 0, fee: 0, available: 0, most: 0 }
   try {
-    for (const { stop_loss: _, take_profit: __, ...order } of planned) {
-      const run = await call<DryRun>('POST', '/api/order/submit?dry_run=true', { account_id, ...order })
+    for (const order of planned) {
+      const run = await dryRun(account_id, order)
       Object.assign(cost, {
         margin: cost.margin + run.margin,
         fee: cost.fee + run.commission,
         available: run.available,
         most: run.max_volume,
       })
+      // After a close, the dry run of the opening part would still count the closed lots.
+      if (planned.length === 1) Object.assign(cost, { ratio: run.risk_ratio, isCritical: !!run.warning })
     }
     return cost
   } catch (error) {
@@ -97,7 +102,7 @@ function usePreview(instrument: Instrument, direction: Direction): { planned: Te
     const timer = setTimeout(
       () => {
         const { request } = (last.current = { edited, at: Date.now(), request: last.current.request + 1 })
-        void dryRun(account_id, planned).then((cost) => request === last.current.request && show({ edited, cost }))
+        void costOf(account_id, planned).then((cost) => request === last.current.request && show({ edited, cost }))
       },
       last.current.edited === edited ? last.current.at + FOLLOWING_MS - Date.now() : TYPING_MS,
     )
@@ -291,6 +296,8 @@ export function Ticket({ instrument }: { instrument: Instrument }) {
             {row('availableAfter', money(cost.available! - cost.margin - cost.fee!))}
           </>
         ) : null}
+        {!!cost.ratio && row('ratioAfter', percent(cost.ratio))}
+        {cost.isCritical && <dd class="wide wrong">{t('criticalAfter')}</dd>}
         {cost.reason && cost.reason !== lastResult.value.text && <dd class="wide wrong">{cost.reason}</dd>}
       </dl>
     </form>

@@ -3,15 +3,14 @@ import { useState } from 'preact/hooks'
 import type { EquityCurve, Position, Trade } from '../../core/api'
 import { money, price, signed, trend } from '../../core/format'
 import { usePages, useQuery } from '../../core/queries'
-import { href } from '../../core/route'
 import { t } from '../../core/words'
 import { sides, tickOf, TRADES } from '../../parts/AccountTables'
 import { Loading } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
 import { List, type Column } from '../../parts/List'
 import { StatementOfDay } from '../Statements'
-import { ownerOf } from './Accounts'
-import { MARKET, useCounterparties } from './counterparties'
+import { useCounterparties } from './counterparties'
+import { personColumn } from './People'
 
 export function AccountPositions({ rows }: { rows: Position[] }) {
   return (
@@ -55,23 +54,10 @@ export const BustLink = ({ trade }: { trade: { instrument_id: string; trade_id: 
 export function AccountTrades({ id }: { id: string }) {
   const { rows, total, error, more } = usePages<Trade>(`/api/trades/account/${id}?past=true`, 'trades')
   const [other, lookupError] = useCounterparties(rows)
-  const named = (one: Trade) => {
-    const { account_id, owner } = other(one) ?? {}
-    return owner ? ownerOf(owner) : account_id === MARKET ? t('marketCounterparty') : account_id
-  }
   const columns: Column<Trade>[] = [
     ...TRADES,
     { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
-    {
-      title: 'counterparty',
-      of: named,
-      show: (o) =>
-        other(o)?.owner ? (
-          <a href={`${href('admin', 'accounts', other(o)!.account_id)}?view=trades`}>{named(o)}</a>
-        ) : (
-          (named(o) ?? '–')
-        ),
-    },
+    personColumn('counterparty', (o) => other(o) ?? null),
   ]
   return (
     <List

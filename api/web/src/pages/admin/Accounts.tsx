@@ -11,10 +11,13 @@ import { Choice, Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ORDERS } from '../../parts/AccountTables'
 import { AccountPositions, AccountStatements, AccountTrades } from './AccountRecords'
+import { badgeColumn, toneOfStatus } from './Badge'
 
 const statusOf = ({ status }: AccountRow) => t(status === 'closed' ? 'accountClosed' : (status as Word))
-export const ownerOf = (one: AccountRow) =>
+const ownerOf = (one: AccountRow) =>
   one.real_name ? `${one.real_name} (${one.username})` : (one.username ?? one.user_id)
+
+const PAGE_SIZE = 15
 
 export default function Accounts({ path }: { path: string[] }) {
   return path[0] ? <One key={path[0]} id={path[0]} /> : <All />
@@ -27,30 +30,29 @@ function All() {
     5_000,
   )
   return (
-    <Page
-      title="accounts"
-      tools={
-        <input
-          type="search"
-          aria-label={t('find')}
-          placeholder={t('find')}
-          value={needle}
-          onInput={(e) => filter('find', e.currentTarget.value)}
-        />
-      }
-    >
+    <Page title="accounts">
       <List
         name="accounts"
+        search={{ name: 'find', hint: 'findAccount' }}
+        pageSize={PAGE_SIZE}
         rows={data?.accounts}
         total={data?.total ?? 0}
         error={error}
         id={(one) => one.account_id}
         open={(one) => go('admin', 'accounts', one.account_id)}
         columns={[
-          { title: 'account', of: (o) => o.account_id, show: (o) => <b>{o.account_id}</b> },
-          { title: 'owner', of: ownerOf },
+          {
+            title: 'owner',
+            of: ownerOf,
+            show: (o) => (
+              <b class="person">
+                <span title={ownerOf(o)}>{ownerOf(o)}</span>
+              </b>
+            ),
+          },
+          { title: 'account', of: (o) => o.account_id, tone: () => 'dim', rank: 2 },
           { title: 'name', of: (o) => o.account_name, rank: 3 },
-          { title: 'status', of: statusOf, tone: (o) => (o.status === 'active' ? '' : 'wrong') },
+          { ...badgeColumn('status', statusOf, toneOfStatus), rank: 2 },
           { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
           { title: 'available', of: (o) => o.available, show: (o) => money(o.available), rank: 2 },
           { title: 'margin', of: (o) => o.margin, show: (o) => money(o.margin), rank: 2 },
@@ -110,7 +112,7 @@ function One({ id }: { id: string }) {
     { name: 'request_id', label: 'cashReference', optional: true, hint: t('cashReferenceHint') },
   ] as const
   return (
-    <Page title="accounts" about={`${ownerOf(one)} · ${one.account_name} · ${id}`}>
+    <Page title="accounts" heading={ownerOf(one)} about={`${one.account_name} · ${id}`}>
       <Pairs
         of={[
           [

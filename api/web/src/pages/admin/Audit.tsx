@@ -1,4 +1,5 @@
 /** Audit log, and the Raft log entry behind each record. */
+import { useEffect, useState } from 'preact/hooks'
 import type { Decision, LogEntry } from '../../core/api'
 import { useQuery, usePages } from '../../core/queries'
 import { formatTime, money } from '../../core/format'
@@ -7,21 +8,24 @@ import { inLanguage, t, type Word } from '../../core/words'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ACTIONS_ZH, FIELDS_ZH } from './auditWords'
+import { personColumn } from './People'
 
+const TYPING_MS = 300 // each search is a query of the history
+const LINKED_FILTERS = ['user_id', 'account_id'] // only a link sets these
 const MONEY = ['amount', 'capital']
-const UNLISTED = ['request_id', 'seed'] // a class must not see the seed; the log entry has it
+const UNLISTED = ['request_id', 'success', 'seed'] // a class must not see the seed; the log entry has it
 
 /** Name an action in words: AdjustCash becomes "Adjust cash". */
+function actionName(action: string): string {
+  const english = action.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+  return inLanguage([ACTIONS_ZH[action] ?? english, english])
+}
+
 function actionOf({ action_name, values }: Decision): string {
   if (action_name === 'AttemptLogin') return t(values?.success ? 'auditLogin' : 'auditFailedLogin')
   if (action_name === 'FreezeAccount' && values?.freeze_type === 'none') return t('auditUnfreeze')
-  const english = action_name.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
-  return inLanguage([ACTIONS_ZH[action_name] ?? english, english])
+  return actionName(action_name)
 }
-
-/** Replace an action's Chinese name with the one that the API knows. */
-const filterValue = (typed: string) =>
-  Object.keys(ACTIONS_ZH).findLast((action) => ACTIONS_ZH[action] === typed) ?? typed
 
 function fieldName(name: string): string {
   const english = name.replaceAll('_', ' ')
@@ -35,11 +39,12 @@ function text(name: string, value: unknown): string {
   return name.endsWith('_ns') && Number(value) > 1e18 ? formatTime(Number(value), 'moment') : String(value)
 }
 
-/** List the values that a request set, or else say why it was rejected. */
-function detailsOf({ values, details }: Decision): string {
+/** List the values that a request set and that no other column shows, or else say why it was rejected. */
+function detailsOf({ values, details, subject, ip_address }: Decision): string {
   if (!values) return typeof details === 'string' ? details : ''
   return Object.entries(values)
     .filter(([name, value]) => !UNLISTED.includes(name) && String(value ?? '') !== '')
+    .filter(([name, value]) => !(value === subject && name.endsWith('_id')) && value !== ip_address)
     .map(([name, value]) => `${fieldName(name)}: ${text(name, value)}`)
     .join('; ')
 }
@@ -53,41 +58,56 @@ export default function Audit({ path }: { path: string[] }) {
   return path[0] ? <Entry index={path[0]} /> : <All />
 }
 
+/** Return the server's filters for the page's address. Automatic records are hidden unless it asks for them. */
+function filtersOf(query: URLSearchParams): URLSearchParams {
+  const filters = new URLSearchParams()
+  for (const name of ['search', 'action', ...LINKED_FILTERS]) {
+    const value = query.get(name)?.trim()
+    if (value) filters.set(name, value)
+  }
+  const automatic = query.get('automatic') ?? 'false'
+  if (automatic !== 'all') filters.set('automatic', automatic)
+  return filters
+}
+
 function All() {
-  const names = ['user_id', 'account_id', 'action'] as const
-  const asked = [...names, 'automatic']
-    .map((name) => [name, route.value.query.get(name) ?? ''] as const)
-    .filter(([, value]) => value)
-  const { rows, total, error, warning, more } = usePages<Decision>(
-    `/admin/audit/logs?${new URLSearchParams(Object.fromEntries(asked))}`,
-    'logs',
+  const { query } = route.value
+  const wanted = filtersOf(query).toString()
+  const [asked, ask] = useState(wanted)
+  useEffect(() => {
+    const timer = setTimeout(ask, TYPING_MS, wanted)
+    return () => clearTimeout(timer)
+  }, [wanted])
+  const { rows, total, error, warning, more } = usePages<Decision>(`/admin/audit/logs?${asked}`, 'logs')
+  const action = query.get('action') ?? ''
+  const actions = [...new Set([...Object.keys(ACTIONS_ZH), action])].filter(Boolean)
+  const tools = (
+    <>
+      <select aria-label={t('action')} value={action} onChange={(e) => filter('action', e.currentTarget.value)}>
+        <option value="">{t('allActions')}</option>
+        {actions.map((name) => (
+          <option key={name} value={name}>
+            {actionName(name)}
+          </option>
+        ))}
+      </select>
+      <label>
+        <input
+          type="checkbox"
+          checked={(query.get('automatic') ?? 'false') !== 'false'}
+          onChange={(e) => filter('automatic', e.currentTarget.checked ? 'all' : '')}
+        />{' '}
+        {t('showAutomatic')}
+      </label>
+      {LINKED_FILTERS.filter((name) => query.get(name)).map((name) => (
+        <button key={name} type="button" onClick={() => filter(name, '')}>
+          {fieldName(name)}: {query.get(name)} ×
+        </button>
+      ))}
+    </>
   )
   return (
-    <Page
-      title="audit"
-      tools={
-        <span class="tools">
-          {names.map((name) => (
-            <input
-              key={name}
-              type="search"
-              aria-label={name}
-              placeholder={fieldName(name)}
-              value={route.value.query.get(name) ?? ''}
-              onChange={(e) => filter(name, filterValue(e.currentTarget.value.trim()))}
-            />
-          ))}
-          <label>
-            <input
-              type="checkbox"
-              checked={route.value.query.get('automatic') === 'false'}
-              onChange={(e) => filter('automatic', e.currentTarget.checked ? 'false' : '')}
-            />{' '}
-            {t('hideAutomatic')}
-          </label>
-        </span>
-      }
-    >
+    <Page title="audit">
       {warning && (
         <p class="high" role="note">
           {warning}
@@ -95,6 +115,8 @@ function All() {
       )}
       <List
         name="audit"
+        search={{ name: 'search', hint: 'findRecords' }}
+        tools={tools}
         rows={rows}
         total={total}
         error={error}
@@ -103,16 +125,26 @@ function All() {
         open={(one) => go('admin', 'audit', String(one.log_index))}
         columns={[
           { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
-          { title: 'userId', of: (o) => o.user_id },
+          { ...personColumn<Decision>('actor', (o) => o.user_id), rank: 2 },
           { title: 'action', of: actionOf, show: (o) => <span title={o.action_name}>{actionOf(o)}</span> },
-          { title: 'subject', of: (o) => o.subject },
+          personColumn<Decision>('subject', (o) => o.subject),
           {
             title: 'result',
             of: (o) => t(o.result === 'FAILED' ? 'rejected' : (o.result as Word)),
             tone: (o) => (o.code ? 'wrong' : ''),
           },
-          { title: 'address', of: originOf, rank: 2 },
-          { title: 'details', of: detailsOf, rank: 3 },
+          {
+            title: 'details',
+            of: detailsOf,
+            show: (o) => (
+              <span class="clipped" title={detailsOf(o)}>
+                {detailsOf(o)}
+              </span>
+            ),
+            tone: () => 'fills',
+            rank: 3,
+          },
+          { title: 'address', of: originOf, tone: () => 'dim', rank: 2 },
         ]}
       />
     </Page>

@@ -2,7 +2,6 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type {
-  AccountRow,
   CashAdjusted,
   LiquidationCalledOff,
   OrdersCancelled,
@@ -11,7 +10,6 @@ import type {
   TradeBust,
 } from '../../core/api'
 import { money, signed } from '../../core/format'
-import { useQuery } from '../../core/queries'
 import { filter, route } from '../../core/route'
 import { call, newId } from '../../core/session'
 import { hasPermission, priceIn } from '../../core/state'
@@ -19,7 +17,7 @@ import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
-import { ownerOf } from './Accounts'
+import { Person } from './People'
 
 /** A correction: its route is `/admin/corrections/<path>`, and `show` renders its preview and its result. */
 interface Kind {
@@ -39,14 +37,6 @@ const ACCOUNT: Field = { name: 'account_id', label: 'account' }
 const moved = (one: { balance: number; balance_change: number; margin: number }) =>
   `${t('balance')} ${money(one.balance - one.balance_change)} → ${money(one.balance)}, ${t('margin')} ${money(one.margin)}`
 
-/** An account's id after its owner, if the user may look that up. */
-function Owned({ id }: { id: string }) {
-  const { data } = useQuery<{ account_info: AccountRow }>(
-    hasPermission('ViewAllAccounts') ? `/admin/accounts/${id}` : undefined,
-  )
-  return <>{data ? `${ownerOf(data.account_info)} · ${id}` : id}</>
-}
-
 const KINDS: Kind[] = [
   {
     path: 'cancel',
@@ -60,7 +50,7 @@ const KINDS: Kind[] = [
     show: (r: OrdersCancelled) => (
       <Pairs
         of={[
-          ['account', <Owned id={r.account_id} />],
+          ['account', <Person id={r.account_id} />],
           ['ordersCancelled', ids([...r.order_ids, ...r.conditional_order_ids])],
         ]}
       />
@@ -80,7 +70,7 @@ const KINDS: Kind[] = [
     show: (r: CashAdjusted) => (
       <Pairs
         of={[
-          ['account', <Owned id={r.account_id} />],
+          ['account', <Person id={r.account_id} />],
           ['amount', signed(money(r.amount), r.amount)],
           ['balance', `${money(r.balance_before)} → ${money(r.balance)}`],
           ['available', money(r.available)],
@@ -121,7 +111,7 @@ const KINDS: Kind[] = [
     show: (r: LiquidationCalledOff) => (
       <Pairs
         of={[
-          ['account', <Owned id={r.account_id} />],
+          ['account', <Person id={r.account_id} />],
           ['forceLiquidate', r.liquidation_id],
           ['closedLots', r.closed_volume],
           ['ordersCancelled', ids(r.order_ids)],
@@ -154,7 +144,7 @@ const KINDS: Kind[] = [
         <ul>
           {r.accounts.map((one) => (
             <li key={one.account_id}>
-              <Owned id={one.account_id} />: {moved(one)}
+              <Person id={one.account_id} />: {moved(one)}
             </li>
           ))}
         </ul>
@@ -203,7 +193,7 @@ const KINDS: Kind[] = [
         <ul>
           {r.accounts.slice(0, NAMED_MAX).map((one) => (
             <li key={one.account_id}>
-              <Owned id={one.account_id} />: {moved(one)}
+              <Person id={one.account_id} />: {moved(one)}
             </li>
           ))}
         </ul>

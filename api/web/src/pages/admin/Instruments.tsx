@@ -3,16 +3,18 @@ import { useState } from 'preact/hooks'
 import type { InstrumentRow, Order, ProductChange, ProductRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { remarkText } from '../../core/remarks'
-import { money, percent, price, integer } from '../../core/format'
+import { price, integer } from '../../core/format'
 import { instrumentName } from '../../core/products'
 import { go, href } from '../../core/route'
 import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
-import { List } from '../../parts/List'
+import { List, type Column } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
+import { badgeColumn, toneOfStatus } from './Badge'
 
+const PAGE_SIZE = 15
 const PRODUCT_TERMS = [
   ['margin_long_rate', 'marginLongRate'],
   ['margin_long_amount', 'marginLongAmount'],
@@ -59,8 +61,34 @@ function changesOf({ changes }: ProductRow): string {
     .join('; ')
 }
 
+const CHANGES: Column<ProductRow> = { title: 'productChanges', of: changesOf, tone: () => 'wraps', rank: 3 }
+
+const rateText = (rate: number) => `${Number((rate * 100).toFixed(7))}%`
+
+/** Describe a margin or a fee, which is a share of the turnover plus an amount per lot. */
+function chargeOf(terms: InstrumentRow, name: 'margin_long' | 'margin_short' | 'open' | 'close' | 'close_today') {
+  const [rate, amount] = [terms[`${name}_rate`], terms[`${name}_amount`]]
+  return [rate && rateText(rate), amount && t('yuanPerLot', amount)].filter(Boolean).join(' + ') || '0'
+}
+
+/** Join the values of the two sides, or give one if they are equal. */
+const bothSides = (...texts: string[]) => [...new Set(texts)].join(' / ')
+const marginOf = (terms: InstrumentRow) => bothSides(chargeOf(terms, 'margin_long'), chargeOf(terms, 'margin_short'))
+
+function priceLimitOf({ limit_up_rate, limit_down_rate }: InstrumentRow): string {
+  const limit = (sign: string, rate: number) => (rate ? sign + rateText(rate) : '–')
+  if (limit_up_rate === limit_down_rate) return limit('±', limit_up_rate)
+  return `${limit('+', limit_up_rate)} / ${limit('−', limit_down_rate)}`
+}
+
 function Products() {
   const { data, error } = useQuery<{ products: ProductRow[] }>('/admin/products', 5_000)
+  const mains = useQuery<{ instruments: InstrumentRow[] }>('/admin/instruments?main=true', 5_000)
+  const byId = new Map(mains.data?.instruments.map((main) => [main.instrument_id, main]))
+  const term = (text: (main: InstrumentRow) => string) => (product: ProductRow) => {
+    const main = byId.get(product.main_instrument_id)
+    return main && text(main)
+  }
   return (
     <Page
       title="instruments"
@@ -78,18 +106,25 @@ function Products() {
       <List
         name="products"
         rows={data?.products}
-        error={error}
+        pageSize={PAGE_SIZE}
+        error={error || mains.error}
         id={(one) => one.product_id}
         open={(one) => go('admin', 'instruments', 'product', one.product_id)}
         columns={[
           { title: 'productCode', of: (o) => o.product_id, show: (o) => <b>{o.product_id}</b> },
           { title: 'name', of: instrumentName },
-          { title: 'status', of: (o) => t(o.status as Word) },
+          { ...badgeColumn<ProductRow>('status', (o) => t(o.status as Word), toneOfStatus), rank: 2 },
           { title: 'mainMonth', of: (o) => o.main_instrument_id, rank: 2 },
-          { title: 'listedMonths', of: (o) => o.instrument_ids.length, rank: 2 },
-          { title: 'productChanges', of: changesOf, rank: 3 },
+          { title: 'listedMonths', of: (o) => o.instrument_ids.length, rank: 3 },
+          { title: 'margin', of: term(marginOf) },
+          { title: 'openFee', of: term((main) => chargeOf(main, 'open')), rank: 2 },
+          { title: 'closeFee', of: term((main) => chargeOf(main, 'close')), rank: 3 },
+          { title: 'closeTodayFee', of: term((main) => chargeOf(main, 'close_today')), rank: 3 },
+          { title: 'priceLimit', of: term(priceLimitOf) },
+          ...(data?.products.some(changesOf) ? [CHANGES] : []),
         ]}
       />
+      <p class="dim">{t('aboutProductTerms')}</p>
     </Page>
   )
 }
@@ -204,6 +239,7 @@ function Months({ rows, error }: { rows?: InstrumentRow[]; error: string }) {
   return (
     <List
       name="instruments"
+      pageSize={PAGE_SIZE}
       rows={rows}
       error={error}
       id={(one) => one.instrument_id}
@@ -216,12 +252,7 @@ function Months({ rows, error }: { rows?: InstrumentRow[]; error: string }) {
         { title: 'last', of: (o) => o.last_price, show: (o) => price(o.last_price, o.price_tick) },
         { title: 'openInterest', of: (o) => o.open_interest, show: (o) => integer(o.open_interest) },
         { title: 'holders', of: (o) => o.holders },
-        {
-          title: 'margin',
-          of: (o) => o.margin_long_rate || o.margin_long_amount,
-          show: (o) => (o.margin_long_rate ? percent(o.margin_long_rate) : money(o.margin_long_amount)),
-          rank: 2,
-        },
+        { title: 'margin', of: marginOf, rank: 2 },
         { title: 'calendar', of: (o) => o.calendar, rank: 3 },
         { title: 'expires', of: (o) => o.expiry_day, rank: 2 },
       ]}

@@ -2,18 +2,19 @@
 import type { Order, OrderQueues, WholeTrade } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, price } from '../../core/format'
-import { filter, href, route } from '../../core/route'
+import { filter, route } from '../../core/route'
 import { instruments, loadAllInstruments } from '../../core/instruments'
 import { t } from '../../core/words'
 import { Page, Panel } from '../../parts/Layout'
-import { List, type Column } from '../../parts/List'
+import { List } from '../../parts/List'
 import { ORDERS, tickOf } from '../../parts/AccountTables'
 import { BustLink } from './AccountRecords'
+import { personColumn } from './People'
 
+const PAGE_SIZE = 12
 const REFETCH_MS = 3_000 // minimum interval between history queries
 
-const account = (id: string | null) => (id ? <a href={href('admin', 'accounts', id)}>{id}</a> : '–')
-const ACCOUNT: Column<Order> = { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) }
+const ACCOUNT = personColumn<Order>('account', (o) => o.account_id)
 
 export default function Market() {
   const id = route.value.query.get('instrument') ?? ''
@@ -69,7 +70,7 @@ export default function Market() {
               { title: 'side', of: (o) => t(o.side), tone: (o) => (o.side === 'bid' ? 'up' : 'down') },
               { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(id)) },
               { title: 'volume', of: (o) => o.volume },
-              { title: 'account', of: (o) => o.account_id, show: (o) => account(o.account_id) },
+              personColumn<OrderQueues['bids'][number]>('account', (o) => o.account_id),
               { title: 'time', of: (o) => formatTime(o.insert_time_ns, 'moment'), rank: 2 },
               { title: 'orderId', of: (o) => o.order_id, rank: 3 },
             ]}
@@ -79,6 +80,7 @@ export default function Market() {
       <Panel title="orders" wide>
         <List
           name="orders"
+          pageSize={PAGE_SIZE}
           rows={orders?.orders}
           total={orders?.total ?? 0}
           error={error}
@@ -89,6 +91,7 @@ export default function Market() {
       <Panel title="trades" wide>
         <List
           name="trades"
+          pageSize={PAGE_SIZE}
           rows={trades?.trades}
           total={trades?.total ?? 0}
           id={(one) => one.trade_id + one.instrument_id}
@@ -97,8 +100,8 @@ export default function Market() {
             { title: 'instrument', of: (o) => o.instrument_id },
             { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
             { title: 'volume', of: (o) => o.volume },
-            { title: 'buyer', of: (o) => o.buy_account_id, show: (o) => account(o.buy_account_id) },
-            { title: 'seller', of: (o) => o.sell_account_id, show: (o) => account(o.sell_account_id) },
+            personColumn<WholeTrade>('buyer', (o) => o.buy_account_id),
+            personColumn<WholeTrade>('seller', (o) => o.sell_account_id),
             { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
           ]}
           actions={(o) => (o.busted ? t('busted') : <BustLink trade={o} />)}

@@ -81,6 +81,7 @@ export default function Nodes() {
           <Form action="backup" fields={[]} send={backup} />
         </Panel>
         <Panel title="snapshot">
+          <p class="dim">{t('aboutSnapshot')}</p>
           <Form
             action="snapshot"
             fields={[]}
@@ -98,8 +99,9 @@ export default function Nodes() {
             <Form action="upgradeRules" danger={String(data.rules.level + 1)} fields={[]} send={raise} />
           )}
         </Panel>
-        <Panel title="addNode">
+        <Panel title="addNode" wide>
           <Form
+            wide
             action="add"
             send={change}
             fields={[
@@ -112,7 +114,7 @@ export default function Nodes() {
           />
         </Panel>
         {members.length > 1 && (
-          <Panel title="removeNode">
+          <Panel title="removeNode" wide>
             <Remove names={members.map((one) => one.name)} refetch={refetch} />
           </Panel>
         )}

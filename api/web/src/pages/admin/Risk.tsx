@@ -11,9 +11,12 @@ import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
 import { runAction } from '../../core/results'
+import { badgeColumn } from './Badge'
 import { changedValues } from './changedValues'
+import { Person, personColumn } from './People'
 
-const LEVELS = ['normal', 'elevated', 'high', 'critical', 'liquidation'] as const
+const EVERY_MS = 2_000
+export const LEVELS = ['normal', 'elevated', 'high', 'critical', 'liquidation'] as const
 const PERCENTS = [
   'elevated_percent',
   'high_percent',
@@ -29,11 +32,10 @@ const NAMES = {
   release_percent: 'releaseLevel',
 } as const
 
-/** Name an account's owner. The user name, usually a student number, tells namesakes apart. */
-function ownerOf({ owner_name, username }: RiskRow): string {
-  if (!username || username === owner_name) return owner_name ?? ''
-  return `${owner_name} (${username})`
-}
+const callOffLink = ({ liquidating, account_id }: RiskRow) =>
+  liquidating && (
+    <a href={`${href('admin', 'corrections')}?kind=liquidation&account_id=${account_id}`}>{t('callOffShort')}</a>
+  )
 
 export default function Risk() {
   const level = route.value.query.get('level') ?? ''
@@ -41,9 +43,9 @@ export default function Risk() {
   const contests = useQuery<{ contests: Contest[] }>('/api/contests').data?.contests ?? []
   const { data: accounts, error } = useQuery<{ accounts: RiskRow[]; total: number }>(
     `/admin/risk/accounts?page_size=200&riskiest_first=true&contest_id=${encodeURIComponent(contest)}${level && `&risk_level=${level}`}`,
-    1_000,
+    EVERY_MS,
   )
-  const { data: sums } = useQuery<MarginSummary>('/admin/risk/margin-summary', 1_000)
+  const { data: sums } = useQuery<MarginSummary>('/admin/risk/margin-summary', EVERY_MS)
   const { data: alerts, refetch: refetchAlerts } = useQuery<{ alerts: Alert[] }>('/admin/risk/alerts?page_size=50')
   const { data: ended, refetch: refetchLiquidations } = useQuery<{ liquidations: Liquidation[] }>(
     '/admin/risk/liquidation?page_size=50',
@@ -55,18 +57,11 @@ export default function Risk() {
   const { data: rules, refetch } = useQuery<RiskParameters>('/admin/risk/parameters')
   const { data: fund, refetch: refetchFund } = useQuery<FundPage>('/admin/risk/fund', 5_000)
   const [dialog, confirmChange] = useChangeConfirmation(NAMES)
-  const owners = new Map(accounts?.accounts.map((row) => [row.account_id, ownerOf(row)]))
-  const withOwner = (id: string) => `${owners.get(id) ?? ''} ${id}`.trim()
   const contestColumn: Column<RiskRow> = {
     title: 'contest',
     of: (row) => contests.find((one) => one.contest_id === row.contest_id)?.name,
     rank: 2,
   }
-  const account = (id: string) => (
-    <>
-      {owners.get(id)} <a href={href('admin', 'accounts', id)}>{id}</a>
-    </>
-  )
   return (
     <Page
       title="risk"
@@ -87,12 +82,13 @@ export default function Risk() {
             ['margin', money(sums.total_margin_used)],
             ['riskRatio', percent(sums.risk_ratio)],
             ['highRisk', sums.high_risk_count, sums.high_risk_count ? 'wrong' : ''],
-            ['critical', sums.critical_risk_count, sums.critical_risk_count ? 'wrong' : ''],
+            ['criticalRisk', sums.critical_risk_count, sums.critical_risk_count ? 'wrong' : ''],
           ]}
         />
       )}
       <List
         name="risk"
+        pageSize={12}
         rows={accounts?.accounts}
         total={accounts?.total ?? 0}
         error={error}
@@ -113,13 +109,9 @@ export default function Risk() {
           )
         }
         id={(one) => one.account_id}
-        actions={(one) =>
-          one.liquidating && (
-            <a href={`${href('admin', 'corrections')}?kind=liquidation&account_id=${one.account_id}`}>{t('callOff')}</a>
-          )
-        }
+        actions={accounts?.accounts.some((one) => one.liquidating) ? callOffLink : undefined}
         columns={[
-          { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
+          personColumn<RiskRow>('account', (o) => o.account_id),
           ...(contests.length ? [contestColumn] : []),
           {
             title: 'riskRatio',
@@ -128,56 +120,68 @@ export default function Risk() {
             tone: (o) => o.risk_level,
           },
           {
-            title: 'riskLevel',
-            of: (o) => t(o.liquidating ? 'liquidating' : (o.risk_level as Word)),
-            tone: (o) => (o.liquidating ? 'wrong' : o.risk_level),
+            ...badgeColumn<RiskRow>(
+              'riskLevel',
+              (o) => t(o.liquidating ? 'liquidating' : (o.risk_level as Word)),
+              (o) => (o.liquidating ? 'wrong' : o.risk_level),
+            ),
+            rank: 2,
           },
-          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
+          {
+            title: 'paymentNeeded',
+            of: (o) => o.payment_needed,
+            show: (o) => money(o.payment_needed),
+            tone: (o) => (o.payment_needed ? 'wrong' : 'dim'),
+          },
+          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance), rank: 2 },
           { title: 'margin', of: (o) => o.margin_used, show: (o) => money(o.margin_used), rank: 2 },
           {
             title: 'positionProfit',
             of: (o) => o.unrealized_pnl,
             show: (o) => signed(money(o.unrealized_pnl), o.unrealized_pnl),
             tone: (o) => trend(o.unrealized_pnl),
-            rank: 2,
+            rank: 3,
           },
         ]}
       />
+      <p class="dim">{t('aboutPayment')}</p>
+      <Panel title="alerts" wide>
+        <List
+          name="alerts"
+          pageSize={10}
+          small
+          rows={alerts?.alerts}
+          id={(one) => one.alert_id}
+          columns={[
+            { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
+            personColumn<Alert>('account', (o) => o.account_id),
+            {
+              title: 'riskLevel',
+              of: (o) => `${t(o.previous_level as Word)} → ${t(o.risk_level as Word)}`,
+              tone: (o) => o.risk_level,
+            },
+            { title: 'riskRatio', of: (o) => o.risk_ratio, show: (o) => percent(o.risk_ratio) },
+          ]}
+        />
+      </Panel>
+      <Panel title="liquidations" wide>
+        <List
+          name="liquidations"
+          pageSize={10}
+          small
+          rows={ended?.liquidations}
+          id={(one) => one.liquidation_id}
+          columns={[
+            { title: 'time', of: (o) => formatTime(o.started_at_ns, 'moment') },
+            personColumn<Liquidation>('account', (o) => o.account_id),
+            { title: 'status', of: (o) => t(o.status as Word) },
+            { title: 'closedLots', of: (o) => o.closed_volume },
+            { title: 'loss', of: (o) => o.loss, show: (o) => money(o.loss) },
+            { title: 'reason', of: (o) => remarkText(o.reason), rank: 2 },
+          ]}
+        />
+      </Panel>
       <div class="panels">
-        <Panel title="alerts" wide>
-          <List
-            name="alerts"
-            small
-            rows={alerts?.alerts}
-            id={(one) => one.alert_id}
-            columns={[
-              { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
-              { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
-              {
-                title: 'riskLevel',
-                of: (o) => `${t(o.previous_level as Word)} → ${t(o.risk_level as Word)}`,
-                tone: (o) => o.risk_level,
-              },
-              { title: 'riskRatio', of: (o) => o.risk_ratio, show: (o) => percent(o.risk_ratio) },
-            ]}
-          />
-        </Panel>
-        <Panel title="liquidations" wide>
-          <List
-            name="liquidations"
-            small
-            rows={ended?.liquidations}
-            id={(one) => one.liquidation_id}
-            columns={[
-              { title: 'time', of: (o) => formatTime(o.started_at_ns, 'moment') },
-              { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
-              { title: 'status', of: (o) => t(o.status as Word) },
-              { title: 'closedLots', of: (o) => o.closed_volume },
-              { title: 'loss', of: (o) => o.loss, show: (o) => money(o.loss) },
-              { title: 'reason', of: (o) => remarkText(o.reason), rank: 2 },
-            ]}
-          />
-        </Panel>
         {rules && (
           <Panel title="riskRules">
             <Form
@@ -214,36 +218,39 @@ export default function Risk() {
                 refetchFund()
               }}
             />
-            <List
-              name="debtors"
-              small
-              rows={fund.debtors}
-              id={(one) => one.account_id}
-              columns={[
-                { title: 'account', of: (o) => withOwner(o.account_id), show: (o) => account(o.account_id) },
-                { title: 'debts', of: (o) => o.debt, show: (o) => money(o.debt) },
-                {
-                  title: 'actions',
-                  of: () => '',
-                  show: (o) => (
-                    <button
-                      type="button"
-                      class="quiet"
-                      onClick={() =>
-                        runAction(() =>
-                          call('POST', '/admin/risk/fund/cover', { account_id: o.account_id }).then(refetchFund),
-                        )
-                      }
-                    >
-                      {t('cover')}
-                    </button>
-                  ),
-                },
-              ]}
-            />
+            {fund.debtors.length > 0 && (
+              <List
+                name="debtors"
+                small
+                rows={fund.debtors}
+                id={(one) => one.account_id}
+                columns={[
+                  personColumn<FundPage['debtors'][number]>('account', (o) => o.account_id),
+                  { title: 'debts', of: (o) => o.debt, show: (o) => money(o.debt) },
+                  {
+                    title: 'actions',
+                    of: () => '',
+                    show: (o) => (
+                      <button
+                        type="button"
+                        class="quiet"
+                        onClick={() =>
+                          runAction(() =>
+                            call('POST', '/admin/risk/fund/cover', { account_id: o.account_id }).then(refetchFund),
+                          )
+                        }
+                      >
+                        {t('cover')}
+                      </button>
+                    ),
+                  },
+                ]}
+              />
+            )}
           </Panel>
         )}
         <Panel title="forceLiquidate">
+          <p class="dim">{t('aboutLiquidate')}</p>
           <Liquidate />
         </Panel>
       </div>
@@ -258,8 +265,17 @@ function Liquidate() {
     <>
       <label>
         {t('account')}
-        <input value={named} onInput={(e) => filter('account', e.currentTarget.value.trim())} />
+        <input
+          value={named}
+          placeholder="ACC_00000001"
+          onInput={(e) => filter('account', e.currentTarget.value.trim())}
+        />
       </label>
+      {named && (
+        <p>
+          <Person id={named} />
+        </p>
+      )}
       {named && (
         <Form
           action="forceLiquidate"

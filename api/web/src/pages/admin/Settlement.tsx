@@ -2,7 +2,7 @@
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
-import { money, price, trend, signed } from '../../core/format'
+import { formatTime, integer, money, price, trend, signed } from '../../core/format'
 import { nameOfId, placeOfId } from '../../core/productNames'
 import { call } from '../../core/session'
 import { parseNumber } from '../../core/tables'
@@ -14,6 +14,17 @@ import { List } from '../../parts/List'
 import { AffectedClasses } from '../contests/Neighbours'
 import { OverdueSettlement, SettlementPreview } from '../../parts/Previews'
 import { hasSessionsLeft, startSettlement } from './marketControl'
+
+const PRICES_PER_PAGE = 15
+const DAYS_PER_PAGE = 10
+
+type PriceRow = SettlementPrices['prices'][number]
+
+/** Sort the prices that block the settlement first, and then those that move users' money. */
+const byUrgency = (a: PriceRow, b: PriceRow) =>
+  Number(b.needed) - Number(a.needed) ||
+  Number(b.held) - Number(a.held) ||
+  placeOfId(a.instrument_id) - placeOfId(b.instrument_id)
 
 export default function Settlement() {
   const { data: now, error, refetch } = useQuery<SettlementPrices>('/admin/settlement/prices', 5_000)
@@ -89,57 +100,11 @@ export default function Settlement() {
           />
         </>
       )}
-      <output role="status">{message}</output>
-      <List
-        name="prices"
-        rows={now?.prices.toSorted((a, b) => placeOfId(a.instrument_id) - placeOfId(b.instrument_id))}
-        error={error}
-        id={(one) => one.instrument_id}
-        columns={[
-          { title: 'instrument', of: (o) => o.instrument_id, tone: (o) => (o.needed ? 'wrong' : '') },
-          { title: 'name', of: (o) => nameOfId(o.instrument_id), rank: 3 },
-          { title: 'openInterest', of: (o) => o.open_interest },
-          {
-            title: 'computedPrice',
-            of: (o) => o.default_price,
-            show: (o) => price(o.default_price, tickOf(o.instrument_id)),
-          },
-          {
-            title: 'override',
-            of: (o) => o.settlement_price,
-            show: (o) => price(o.settlement_price, tickOf(o.instrument_id)),
-          },
-          { title: 'priceRule', of: (o) => o.source && t(`rule_${o.source}` as Word), rank: 2 },
-        ]}
-        actions={(one) => (
-          <form
-            onSubmit={(e) => {
-              e.preventDefault()
-              void set(one.instrument_id, typed[one.instrument_id] ?? '')
-            }}
-          >
-            <input
-              class="short"
-              inputMode="decimal"
-              value={typed[one.instrument_id] ?? ''}
-              onInput={(e) => type(one.instrument_id, e.currentTarget.value)}
-              aria-label={`${t('price')} ${one.instrument_id}`}
-              placeholder={String(one.settlement_price ?? one.default_price ?? '')}
-            />{' '}
-            <button class="quiet">{t('save')}</button>
-            {one.settlement_price !== null && (
-              <button type="button" class="quiet" onClick={() => void remove(one.instrument_id)}>
-                {t('removePrice')}
-              </button>
-            )}
-          </form>
-        )}
-      />
       {now?.trading_day && (
-        <SettlementPreview inputs={JSON.stringify([now.trading_day, now.prices.map((one) => one.settlement_price)])} />
-      )}
-      <div class="panels">
-        {now?.trading_day && (
+        <div class="beside">
+          <SettlementPreview
+            inputs={JSON.stringify([now.trading_day, now.prices.map((one) => one.settlement_price)])}
+          />
           <Panel title="execute">
             <p class={missing.length ? 'wrong' : 'dim'}>
               {missing.length
@@ -147,14 +112,68 @@ export default function Settlement() {
                 : t('aboutSettle')}
             </p>
             {session && hasSessionsLeft(session) && <p class="high">{t('closeBeforeSettling')}</p>}
+            {session?.settles_at_ns && (
+              <p class="dim">{t('settlesAt', formatTime(session.settles_at_ns, 'moment').slice(0, -3))}</p>
+            )}
             <AffectedClasses />
             <Form action="execute" danger={now.trading_day} fields={[]} send={execute} />
           </Panel>
-        )}
-      </div>
+        </div>
+      )}
+      <Panel title="settlementPrices" wide>
+        <output role="status">{message}</output>
+        <List
+          name="prices"
+          rows={now?.prices.toSorted(byUrgency)}
+          pageSize={PRICES_PER_PAGE}
+          group={(one) => t(one.needed ? 'priceMissing' : one.held ? 'heldContracts' : 'otherContracts')}
+          error={error}
+          id={(one) => one.instrument_id}
+          columns={[
+            { title: 'instrument', of: (o) => o.instrument_id, tone: (o) => (o.needed ? 'wrong' : '') },
+            { title: 'name', of: (o) => nameOfId(o.instrument_id), rank: 3 },
+            { title: 'openInterest', of: (o) => o.open_interest, show: (o) => integer(o.open_interest), rank: 2 },
+            {
+              title: 'computedPrice',
+              of: (o) => o.default_price,
+              show: (o) => price(o.default_price, tickOf(o.instrument_id)),
+            },
+            {
+              title: 'override',
+              of: (o) => o.settlement_price,
+              show: (o) => price(o.settlement_price, tickOf(o.instrument_id)),
+            },
+            { title: 'priceRule', of: (o) => o.source && t(`rule_${o.source}` as Word), rank: 2 },
+          ]}
+          actions={(one) => (
+            <form
+              onSubmit={(e) => {
+                e.preventDefault()
+                void set(one.instrument_id, typed[one.instrument_id] ?? '')
+              }}
+            >
+              <input
+                class="short"
+                inputMode="decimal"
+                value={typed[one.instrument_id] ?? ''}
+                onInput={(e) => type(one.instrument_id, e.currentTarget.value)}
+                aria-label={`${t('price')} ${one.instrument_id}`}
+                placeholder={String(one.settlement_price ?? one.default_price ?? '')}
+              />{' '}
+              <button class="quiet">{t('save')}</button>
+              {one.settlement_price !== null && (
+                <button type="button" class="quiet" onClick={() => void remove(one.instrument_id)}>
+                  {t('removePrice')}
+                </button>
+              )}
+            </form>
+          )}
+        />
+      </Panel>
       <Panel title="settledDays" wide>
         <List
           name="settled"
+          pageSize={DAYS_PER_PAGE}
           rows={past?.settlements}
           total={past?.total ?? 0}
           id={(one) => one.settlement_date}

@@ -149,7 +149,7 @@ export default function Simulation() {
           group={(one) => groupOfId(one.product)}
           columns={COLUMNS}
           id={(one) => one.product}
-          small
+          pageSize={15}
           actions={(one) =>
             one.scenario && (
               <button

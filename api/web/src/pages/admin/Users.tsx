@@ -3,13 +3,14 @@ import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
-import { filter, go, href, route } from '../../core/route'
+import { go, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
 import { t, type Word } from '../../core/words'
 import { UserCredentials } from '../../parts/Credentials'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
+import { badgeColumn, toneOfStatus } from './Badge'
 import { FixSessions } from './FixSessions'
 
 const ROLES = ['Admin', 'RiskManager', 'Settlement', 'Trader', 'Analyst', 'ReadOnly'] as const
@@ -19,6 +20,8 @@ const chosen = (values: Values) => ROLES.filter((one) => values[one])
 const openAccount = async (user_id: string, values: Values) =>
   (await call<{ account_id: string }>('POST', '/api/account/open', { ...values, user_id, request_id: newId() }))
     .account_id
+
+const PAGE_SIZE = 15
 
 export default function Users({ path }: { path: string[] }) {
   return path[0] ? <One key={path[0]} id={path[0]} /> : <All />
@@ -46,52 +49,51 @@ function All() {
     return `${user_id} · ${account_id}`
   }
   return (
-    <Page
-      title="users"
-      tools={
-        <input
-          type="search"
-          aria-label={t('find')}
-          placeholder={t('find')}
-          value={needle}
-          onInput={(e) => filter('find', e.currentTarget.value)}
-        />
-      }
-    >
-      <List
-        name="users"
-        rows={data?.users}
-        total={data?.total ?? 0}
-        error={error}
-        id={(one) => one.user_id}
-        open={(one) => go('admin', 'users', one.user_id)}
-        columns={[
-          { title: 'userId', of: (o) => o.user_id },
-          { title: 'username', of: (o) => o.username, show: (o) => <b>{o.username}</b> },
-          { title: 'personName', of: (o) => o.real_name },
-          { title: 'roles', rank: 2, of: (o) => o.roles.map((one) => t(one as Word)).join(', ') },
-          { title: 'status', of: (o) => t(o.status as Word), tone: (o) => (o.status === 'active' ? '' : 'wrong') },
-          { title: 'accounts', of: (o) => o.accounts.length, rank: 2 },
-          { title: 'registered', of: (o) => formatTime(o.created_at_ns, 'moment'), rank: 3 },
-        ]}
-      />
-      <Panel title="newUser">
-        <p class="dim">
-          {t('manyUsers')} <a href={href('admin', 'contests')}>{t('contests')}</a>
-          {t('importHint')}
-        </p>
-        <Form
-          action="newUser"
-          send={create}
-          fields={[
-            { name: 'username', label: 'username' },
-            { name: 'password', label: 'password', type: 'password', complete: 'new-password' },
-            { name: 'real_name', label: 'personName', optional: true },
-            { name: 'init_cash', label: 'firstDeposit', type: 'number', optional: true },
-            ...roleFields(['Trader']),
+    <Page title="users">
+      <div class="beside">
+        {' '}
+        <List
+          name="users"
+          search={{ name: 'find', hint: 'findUser' }}
+          pageSize={PAGE_SIZE}
+          rows={data?.users}
+          total={data?.total ?? 0}
+          error={error}
+          id={(one) => one.user_id}
+          open={(one) => go('admin', 'users', one.user_id)}
+          columns={[
+            { title: 'username', of: (o) => o.username, show: (o) => <b>{o.username}</b> },
+            { title: 'personName', of: (o) => o.real_name },
+            { title: 'userId', of: (o) => o.user_id, tone: () => 'dim', rank: 2 },
+            { title: 'roles', rank: 2, of: (o) => o.roles.map((one) => t(one as Word)).join(', ') },
+            badgeColumn('status', (o) => t(o.status as Word), toneOfStatus),
+            { title: 'accounts', of: (o) => o.accounts.length, rank: 2 },
+            {
+              title: 'registered',
+              of: (o) => formatTime(o.created_at_ns, 'moment'),
+              show: (o) => formatTime(o.created_at_ns, 'day'),
+              rank: 3,
+            },
           ]}
         />
-      </Panel>
+        <Panel title="newUser">
+          <p class="dim">
+            {t('manyUsers')} <a href={href('admin', 'contests')}>{t('contests')}</a>
+            {t('importHint')}
+          </p>
+          <Form
+            action="newUser"
+            send={create}
+            fields={[
+              { name: 'username', label: 'username' },
+              { name: 'password', label: 'password', type: 'password', complete: 'new-password' },
+              { name: 'real_name', label: 'personName', optional: true },
+              { name: 'init_cash', label: 'firstDeposit', type: 'number', optional: true },
+              ...roleFields(['Trader']),
+            ]}
+          />
+        </Panel>
+      </div>
     </Page>
   )
 }
@@ -114,7 +116,7 @@ function One({ id }: { id: string }) {
     }
   const frozen = user.status === 'frozen'
   return (
-    <Page title="users" about={user.username}>
+    <Page title="users" heading={user.real_name ?? user.username} about={user.real_name ? user.username : undefined}>
       <Pairs
         of={[
           ['userId', user.user_id],

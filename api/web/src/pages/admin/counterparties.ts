@@ -1,21 +1,14 @@
 /** Finds the other side of an account's trades. Only an administrator may read it. */
 import { useEffect, useState } from 'preact/hooks'
-import type { AccountRow, QueryResult, Trade } from '../../core/api'
+import type { QueryResult, Trade } from '../../core/api'
 import { rowsOf } from '../../core/history'
 import { call } from '../../core/session'
-
-export const MARKET = 'MARKET' // the account id of a simulated or recorded market
-
-export interface Counterparty {
-  account_id: string
-  owner?: AccountRow // missing for the market, and for an account that is no longer in memory
-}
 
 const numberOf = (id: string) => Number(id.slice(1))
 const keyOf = (one: Trade) => one.trade_id + one.order_id
 
 /** Read the counterparties of one page of trades from the history's fills. */
-async function find(trades: Trade[]): Promise<[string, Counterparty | undefined][]> {
+async function find(trades: Trade[]): Promise<[string, string | undefined][]> {
   const among = (column: string, IntList: number[]) => ({ column, op: 'In', value: { IntList } })
   const fills = rowsOf(
     await call<QueryResult>('POST', '/api/data/query', {
@@ -26,8 +19,7 @@ async function find(trades: Trade[]): Promise<[string, Counterparty | undefined]
       ],
     }),
   )
-  const parties = new Map<string, Counterparty>([[MARKET, { account_id: MARKET }]])
-  const found: [string, Counterparty | undefined][] = []
+  const found: [string, string | undefined][] = []
   for (const one of trades) {
     const sides = fills.filter(
       (row) =>
@@ -36,18 +28,14 @@ async function find(trades: Trade[]): Promise<[string, Counterparty | undefined]
         row.trade_id === numberOf(one.trade_id),
     )
     const id = (sides.find((row) => row.direction !== one.direction)?.account_id ?? sides[0]?.counterparty) as string
-    if (id && !parties.has(id)) {
-      const known = await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`).catch(() => undefined)
-      parties.set(id, { account_id: id, ...(known && { owner: known.account_info }) })
-    }
-    found.push([keyOf(one), parties.get(id)])
+    found.push([keyOf(one), id])
   }
   return found
 }
 
-/** Return a function that gives each trade's counterparty once it is known, and the error of the last lookup. */
-export function useCounterparties(trades: Trade[] | undefined): [(one: Trade) => Counterparty | undefined, string] {
-  const [known, setKnown] = useState(new Map<string, Counterparty | undefined>())
+/** Return a function that gives the account id of each trade's counterparty once it is known, and the error of the last lookup. */
+export function useCounterparties(trades: Trade[] | undefined): [(one: Trade) => string | undefined, string] {
+  const [known, setKnown] = useState(new Map<string, string | undefined>())
   const [error, setError] = useState('')
   useEffect(() => {
     const missing = trades?.filter((one) => !known.has(keyOf(one))) ?? []

@@ -110,8 +110,13 @@ export function Leaderboard({ contest, organiser }: { contest: Contest; organise
             {t('exportTotals')}
           </button>
         )}
-        {organiser && (
-          <a class="button" href={`${page}?view=projector`} target="_blank" rel="opener">
+        {organiser && !totals && (
+          <a
+            class="button"
+            href={`${page}?view=projector${chosen && `&at=${encodeURIComponent(chosen)}`}`}
+            target="_blank"
+            rel="opener"
+          >
             {t('projector')}
           </a>
         )}

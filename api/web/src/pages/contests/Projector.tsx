@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Contest, Leaderboard, Standing } from '../../core/api'
 import { trend } from '../../core/format'
 import { useQuery } from '../../core/queries'
+import { route } from '../../core/route'
 import { t, type Word } from '../../core/words'
 import { EVERY_MS, nameOf, scoreText, standingsName } from './standings'
 
@@ -11,8 +12,11 @@ const PAGE = 2 * ROWS
 const TURN_MS = 8_000
 
 export function Projector({ contest }: { contest: Contest }) {
+  const chosen = new URLSearchParams(route.value.query.get('at') ?? '') // the leaderboard's day or round
+  const day = chosen.get('day')
+  const round = Number(chosen.get('round') ?? contest.round)
   const { data, error } = useQuery<Leaderboard>(
-    `/api/contests/${contest.contest_id}/leaderboard?round=${contest.round}`,
+    `/api/contests/${contest.contest_id}/leaderboard?${day ? `day=${encodeURIComponent(day)}` : `round=${round}`}`,
     EVERY_MS,
   )
   const [turns, setTurns] = useState(0)
@@ -27,7 +31,9 @@ export function Projector({ contest }: { contest: Contest }) {
   const first = (turns % pages) * PAGE
   const shown = rows.slice(first, first + PAGE)
   const half = rows.length > ROWS ? Math.ceil(Math.min(rows.length, PAGE) / 2) : ROWS
-  const state = contest.status === 'finished' ? standingsName(contest) : t(`contest_${contest.status}` as Word)
+  let state = contest.status === 'finished' ? standingsName(contest) : t(`contest_${contest.status}` as Word)
+  if (day) state = t('settledOn', day)
+  else if (round !== contest.round) state = t('finalStandings')
   const line = (one: Standing) => (
     <li key={one.account_id}>
       <span>{one.rank ?? '–'}</span>
@@ -45,7 +51,7 @@ export function Projector({ contest }: { contest: Contest }) {
           <p role="alert">{t('notUpdating')}</p>
         ) : (
           <p>
-            {t('roundNumber', contest.round)} · {state} · {t(`scoring_${contest.scoring}` as Word)}
+            {t('roundNumber', round)} · {state} · {t(`scoring_${contest.scoring}` as Word)}
             {pages > 1 && ` · ${first + 1}–${first + shown.length} / ${rows.length}`}
           </p>
         )}

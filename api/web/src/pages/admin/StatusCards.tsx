@@ -1,0 +1,101 @@
+/** The cards at the top of the Overview. Each gives a verdict, and links to the page that deals with it. */
+import type { ComponentChildren } from 'preact'
+import type { Cluster, MarginSummary, RiskRow, TradingDay } from '../../core/api'
+import { formatTime, percent } from '../../core/format'
+import { useQuery } from '../../core/queries'
+import { href } from '../../core/route'
+import { quorum, t, type Word } from '../../core/words'
+import { Person } from './People'
+import { useProblems } from './problems'
+
+const NAMED_MAX = 3
+const RISKIEST_MS = 15_000
+const SESSION_MS = 5_000
+const TONES: Record<string, string> = { critical: 'wrong', warning: 'high' }
+
+type Verdict = readonly [text: string, tone: 'good' | 'high' | 'wrong']
+
+interface Props {
+  title: Word
+  page: 'nodes' | 'risk' | 'settlement'
+  verdict: Verdict | undefined // undefined while loading
+  error: string
+  children: ComponentChildren
+}
+
+/** A card whose data cannot be read says so, because an old "No problems" would mislead. */
+function Card({ title, page, verdict, error, children }: Props) {
+  const [text, tone] = error ? [t('statusUnknown'), 'wrong'] : (verdict ?? ['…', 'dim'])
+  return (
+    <section class="panel card" aria-label={t(title)}>
+      <h2>
+        {t(title)} <a href={href('admin', page)}>{t(page)} →</a>
+      </h2>
+      <p class={`verdict ${tone}`}>
+        <b>{text}</b>
+      </p>
+      {error ? <p role="alert">{error}</p> : children}
+    </section>
+  )
+}
+
+export function ClusterCard({ cluster, error }: { cluster: Cluster | undefined; error: string }) {
+  const problems = useProblems(cluster)
+  const faults = problems.filter(({ severity }) => severity in TONES) // a notice needs no action
+  const isCritical = faults.some(({ severity }) => severity === 'critical')
+  let verdict: Verdict = [t('noProblems'), 'good']
+  if (faults.length) verdict = [t('problemCount', faults.length), isCritical ? 'wrong' : 'high']
+  return (
+    <Card title="cluster" page="nodes" verdict={cluster && verdict} error={error}>
+      {cluster && <p class="dim">{quorum(cluster.quorum, cluster.reachable, cluster.in_sync)}</p>}
+      {problems.map(({ line, severity }) => (
+        <p key={line} lang="en" class={TONES[severity] ?? 'dim'}>
+          {line}
+        </p>
+      ))}
+    </Card>
+  )
+}
+
+export function RiskCard({ summary, error }: { summary: MarginSummary | undefined; error: string }) {
+  const count = summary ? summary.high_risk_count + summary.critical_risk_count : 0
+  const { data: riskiest } = useQuery<{ accounts: RiskRow[] }>(
+    count ? `/admin/risk/accounts?riskiest_first=true&page_size=${Math.min(count, NAMED_MAX)}` : undefined,
+    RISKIEST_MS,
+  )
+  let verdict: Verdict = [t('nobodyAtRisk'), 'good']
+  if (count) verdict = [t('atRiskCount', count), summary!.critical_risk_count ? 'wrong' : 'high']
+  return (
+    <Card title="accountsAtRisk" page="risk" verdict={summary && verdict} error={error}>
+      {summary && !count && <p class="dim">{t('aboutNobodyAtRisk')}</p>}
+      {riskiest?.accounts.map((account) => (
+        <p key={account.account_id} class="entry">
+          <Person id={account.account_id} />
+          <span class={account.risk_level}>
+            {account.liquidating ? t('liquidating') : percent(account.risk_ratio, 1)}
+          </span>
+        </p>
+      ))}
+    </Card>
+  )
+}
+
+function settlementVerdict(day: TradingDay, isOverdue: boolean): Verdict {
+  const date = day.trading_day ?? '–'
+  if (day.settling) return [t('dayIsSettling', date), 'high']
+  if (isOverdue) return [t('dayIsOverdue', date), 'wrong']
+  return [t('dayIsOpen', date), 'good']
+}
+
+export function SettlementCard({ isOverdue }: { isOverdue: boolean }) {
+  const { data: day, error } = useQuery<TradingDay>('/admin/session', SESSION_MS)
+  const minute = (time_ns: number) => formatTime(time_ns, 'moment').slice(0, -3)
+  let next = day?.settles_at_ns ? t('settlesAt', minute(day.settles_at_ns)) : t('settlesByHand')
+  if (isOverdue) next = t('settlementOverdue')
+  return (
+    <Card title="tradingDay" page="settlement" verdict={day && settlementVerdict(day, isOverdue)} error={error}>
+      {day && !day.settling && <p>{next}</p>}
+      {day && <p class="dim">{day.began_ns ? t('lastSettledAt', minute(day.began_ns)) : t('noSettledDay')}</p>}
+    </Card>
+  )
+}
