@@ -72,7 +72,7 @@ function Effects({
           {
             title: 'riskLevel',
             of: (o) => `${t(o.risk_level_before as Word)} → ${t(o.risk_level as Word)}`,
-            tone: (o) => (o.risk_level === 'liquidation' ? 'wrong' : 'wraps'),
+            tone: (o) => (o.risk_level === 'liquidation' ? 'wrong' : ''),
           },
         ]}
       />
