@@ -28,7 +28,7 @@ from node.recordings.model import BUY, Bar, Day
 from node.recordings.options import ReadOptions
 from node.recordings.report import NAMES_SHOWN
 from qaexchange import SyncClient
-from qaexchange.admin import ImportRemoval, PastBar, PastTick
+from qaexchange.admin import ImportedDay, ImportRemoval, PastBar, PastTick
 
 if TYPE_CHECKING:
     from node.recordings.reader import Recording
@@ -219,19 +219,23 @@ class _Sender:
     def send(self, name: str, days: list[Day], *, with_ticks: bool) -> Imported:
         from node.recordings.imports import bar_commands
 
+        # The client repeats a request whose answer is late. The second answer calls its rows old, so count from here.
+        before = {day_number(day.trading_day): day for day in self._client.imported_history(name).days}
         result = Imported(name)
         for period, alike in groupby(days, import_preview.stored_period):
             own, seconds = list(alike), PERIODS[period]
-            for command in bar_commands(own[0].contract, seconds, self._bars(own, seconds, result, with_ticks)):
+            for command in bar_commands(own[0].contract, seconds, self._bars(own, seconds, result, before, with_ticks)):
                 bars = [_bar(day, bar) for day, rows in command.days for bar in rows]
                 answer = self._client.import_bars(name, period, bars, simulated=self._simulated)
-                result.days += answer.days_imported
-                result.already_imported += answer.days_repeated
+                old_days = sum(day in before and period in before[day].periods for day, _ in command.days)
+                repeated = min(answer.days_repeated, old_days)
+                result.days += answer.days_imported + answer.days_repeated - repeated
+                result.already_imported += repeated
                 result.too_late += answer.days_too_late
         return result
 
     def _bars(
-        self, days: list[Day], period: int, result: Imported, with_ticks: bool
+        self, days: list[Day], period: int, result: Imported, before: dict[int, ImportedDay], with_ticks: bool
     ) -> Iterator[tuple[int, list[Bar]]]:
         """Yield the bars of each trading day. If ticks are imported too, upload each day's ticks first, so that its
         files are parsed only once.
@@ -244,14 +248,16 @@ class _Sender:
                 yield day.trading_day, self._recording.bars(day, period)
             else:
                 snapshots = self._recording.snapshots(day)
+                known = before.get(day.trading_day)
+                until_ns = (known.ticks_until_ns or 0) if known else 0
                 for command in tick_commands(day.contract, day.trading_day, snapshots):
                     ticks = [_tick(tick) for tick in command.ticks]
                     answer = self._client.import_ticks(
                         result.instrument_id, day.trading_day, ticks, simulated=self._simulated
                     )
-                    result.ticks += answer.ticks_imported
                     if answer.too_late:
                         break
+                    result.ticks += sum(time_ns >= until_ns for time_ns, *_ in command.ticks)
                 yield day.trading_day, bars_of(snapshots, period, day.trading_day)
             self._sent()
 

@@ -11,6 +11,7 @@ import pytest
 import typer
 
 from node.cli import main
+from qaexchange import SyncClient
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.node.cli.admin.test_correct import admin  # noqa: F401 (a fixture)
 from tests.node.cli.test_client_commands import typed  # noqa: F401 (a fixture)
@@ -35,7 +36,19 @@ def test_inspect_shows_layout_days_and_what_is_left_out(tmp_path, capsys):
     assert "line 3, column 5 (bid1): 67990 is not a multiple" in capsys.readouterr().err
 
 
-async def test_import_skips_an_incomplete_day_and_can_be_repeated(tmp_path, typed, admin):
+@pytest.mark.parametrize("attempts", [1, 2])
+async def test_import_skips_an_incomplete_day_and_can_be_repeated(tmp_path, typed, admin, monkeypatch, attempts):
+    def retried(call):
+        """The client repeats a request whose answer is late, and sees only the last answer."""
+
+        def send(client, *arguments, **named):
+            answers = [call.__get__(client, SyncClient)(*arguments, **named) for _ in range(attempts)]
+            return answers[-1]
+
+        return send
+
+    monkeypatch.setattr(SyncClient, "import_bars", retried(SyncClient.import_bars))
+    monkeypatch.setattr(SyncClient, "import_ticks", retried(SyncClient.import_ticks))
     (path := tmp_path / "ticks.csv").write_text(TICKS)
     await typed(f"market import {path}", status=1, says="does not list SHFE.cu2405")
     results = [json.loads(await typed(f"market import {path} --into cu2701 --json"))[0] for _ in range(2)]
