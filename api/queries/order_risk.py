@@ -23,14 +23,16 @@ def after_fill(machine: Machine, order: PlaceOrder, limit_ticks: int) -> dict[st
     account, instrument = machine.accounts[order.account_id], machine.instruments[order.instrument_id]
     # A market order reserves funds at the price limit, but it trades near the best quote.
     quote_ticks = risk.effective_price(instrument, order.direction, int(PriceType.BEST), account)
-    price_ticks = limit_ticks
-    if quote_ticks and (limit_ticks - quote_ticks) * order.direction > 0:
-        price_ticks = quote_ticks
+    is_marketable = quote_ticks > 0 and (limit_ticks - quote_ticks) * order.direction >= 0
+    price_ticks = quote_ticks if is_marketable else limit_ticks
     added, fee = clearing.opening_reserve(instrument, order.direction, price_ticks, order.volume)
     if (product := account.products.get(instrument.margin_group)) is not None:
         added = product.needs(order.direction, added)
     margin = account.margin + account.frozen_margin + added
     balance = account.marked_balance() - account.frozen_fee - fee
+    if is_marketable and account.entrant is not None and instrument.contested and instrument.played is not None:
+        # The fill does not move the contest's mark, so the new lots lose their distance from it at once.
+        balance -= (price_ticks - instrument.mark_ticks) * order.direction * order.volume * instrument.tick_value
     warning = None
     if level_of(machine.risk, margin, balance) >= CRITICAL:
         warning = (

@@ -4,9 +4,11 @@ import random
 
 import pytest
 
-from node.exchange.commands import CancelAll, PlaceOrder
+from node.exchange.commands import CancelAll, PlaceOrder, PlaySnapshot
+from node.exchange.types import Role
 from tests.api.exchange import COPPER, client, order
 from tests.api.rest.admin.test_previews import data
+from tests.api.rest.trading.test_contests import open_cup
 
 DRY_RUN = "/api/order/submit?dry_run=true"
 
@@ -46,3 +48,16 @@ async def test_working_orders_count_and_a_closing_order_has_no_ratio(node):
         assert "critical" in (await data(http.post(DRY_RUN, json=order(hers, volume=4))))["warning"]
         closing = await data(http.post(DRY_RUN, json=order(hers, direction="SELL", offset="CLOSETODAY", price=71_000)))
         assert (closing["risk_ratio"], closing["warning"]) == (None, None)
+
+
+@pytest.mark.parametrize(("direction", "price"), [("BUY", 72_500), ("SELL", 67_500)])
+async def test_an_entrants_ratio_counts_the_spread_that_the_fill_loses(node, direction, price):
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    *_, chen = await open_cup(node, root)
+    await node.apply(PlaySnapshot(COPPER, 1, [(6_750, 5)], [(7_250, 5)], [(7_000, 1, 1)]))
+    terms = order(chen["account_id"], direction=direction, volume=2, price=price)
+    async with client(node, chen["user_id"]) as http:
+        run = await data(http.post(DRY_RUN, json=terms))
+        assert (await data(http.post("/api/order/submit", json=terms)))["status"] == "Filled"
+    account = node.machine.accounts[chen["account_id"]]
+    assert float(run["risk_ratio"]) == pytest.approx(account.margin / account.marked_balance(), abs=1e-4)
