@@ -12,6 +12,7 @@ from api.identity.redaction import describe_redacted
 from api.queries import history_lists
 from api.queries import state as queries_state
 from api.queries.history_pages import gaps, match
+from api.render.admin import owner_name
 from api.render.audit import PUBLIC_ACTIONS, is_action, stored_actions
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result, Route, read
@@ -88,25 +89,31 @@ def _account_ids(machine: Machine, subjects: list[str]) -> list[str]:
 
 
 async def _search_subjects(call: Call, text: str) -> list[str]:
-    """Return the ids and names that a search means. Raises Malformed if it matches too many users."""
+    """Return the ids and names that a search means.
+
+    If the text is part of too many names, only the user or contract that it names exactly counts. Raises Malformed if
+    there is none.
+    """
     machine, scanner = call.context.machine, call.services.scanner
-    subjects = await _user_subjects(call, text)
+    subjects = [*await _user_subjects(call, text), *_market_subjects(machine, text)]
     if call.principal.may(P.VIEW_USERS):
         sought = text.casefold()
 
         def is_named(user: User) -> bool:
-            return sought in user.username.casefold() or sought in user.real_name.casefold()
+            names = user.username, user.real_name, *map(owner_name, user.accounts.values())
+            return any(sought in name.casefold() for name in names)
 
         first_page = trading_schemas.ListQuery(page_size=SEARCHED_USERS_MAX)
         named = await scanner.page("users", scanner.users(), first_page, lambda user: user, is_named)
-        if named["total"] > SEARCHED_USERS_MAX:
+        if named["total"] <= SEARCHED_USERS_MAX:
+            for user in named["users"]:
+                subjects += user.user_id, user.username
+        elif subjects == [text]:
             raise Malformed(
                 f"search {text!r} matches more than {SEARCHED_USERS_MAX} users; give more of the name",
                 zh=f"“{text}”匹配的用户超过 {SEARCHED_USERS_MAX} 个，请输入更完整的姓名",
             )
-        for user in named["users"]:
-            subjects += user.user_id, user.username
-    return [*subjects, *_account_ids(machine, subjects), *_market_subjects(machine, text)]
+    return [*subjects, *_account_ids(machine, subjects)]
 
 
 async def logs(call: Call) -> Result:

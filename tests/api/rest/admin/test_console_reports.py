@@ -7,13 +7,14 @@ from decimal import Decimal
 
 import pytest
 
+from api.rest.admin import audit
 from node.exchange import commands
 from node.exchange.types import InstrumentStatus, Role
 from tests.api.diff.test_accounts import settle
 from tests.api.exchange import COPPER
 from tests.api.rest.admin.test_liquidation_warnings import liquidated
 from tests.api.rest.admin.test_previews import data, office  # noqa: F401 (a fixture)
-from tests.api.rest.trading.test_contests import ask, open_cup
+from tests.api.rest.trading.test_contests import CUP, ask, open_cup
 
 FEN = Decimal("0.01")
 
@@ -86,6 +87,25 @@ async def test_the_audit_search_takes_real_names_only_from_those_who_may_see_use
     assert await subjects(officer, "陈静") == set()
     assert account in await subjects(officer, "009") & await subjects(officer, account)
     assert await subjects(officer, "cu") == {COPPER}
+
+
+@pytest.mark.integration
+async def test_the_audit_search_finds_a_whole_name_that_is_part_of_many_and_a_rosters_name(node, monkeypatch):
+    monkeypatch.setattr(audit, "SEARCHED_USERS_MAX", 1)
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    await open_cup(node, root)
+    for name in "curt", "curtis", "marcus":
+        await node.add_trader(name)
+    await ask(node, root, "POST", f"{CUP}/entrants", username="curt", name="柯特")
+
+    async def subjects(text):
+        logs = (await ask(node, root, "GET", f"/admin/audit/logs?search={text}"))["logs"]
+        return {record["subject"] for record in logs}
+
+    assert await subjects("cu") == {COPPER}
+    assert "curt" in await subjects("curt") and "curtis" not in await subjects("curt")
+    assert await subjects("柯") == await subjects("curt")
+    assert "give more of the name" in (await ask(node, root, "GET", "/admin/audit/logs?search=cur", 400))["message"]
 
 
 async def test_the_price_list_marks_the_contracts_that_users_hold(node, office):
