@@ -1,9 +1,10 @@
 /** The order ticket's settings, and the orders that they describe. A button's label and its request both come from `plan`. */
 import { signal } from '@preact/signals'
 import type { DryRun, Instrument } from './api'
+import { pause } from './failover'
 import { percent } from './format'
 import { showResult, showWorking } from './results'
-import { ApiError, call } from './session'
+import { call } from './session'
 import { connection } from './socket'
 import { account, heldPositions, lastPrice, tick } from './state'
 import {
@@ -27,6 +28,7 @@ export const KINDS = {
   fok: { time_condition: 'IOC', volume_condition: 'ALL' },
 } as const
 export const LOTS = [1, 2, 5, 10, 20]
+const DRY_RUN_WAIT_MS = 2_000 // the order's price gets old meanwhile
 export type PriceMode = (typeof PRICE_MODES)[number]
 /** How to choose the offset. AUTO closes an opposite position and opens the remaining lots; ONLY_CLOSE never opens. */
 export type OffsetMode = Offset | 'AUTO' | 'ONLY_CLOSE'
@@ -167,13 +169,9 @@ export function dryRun(account_id: string, { stop_loss: _, take_profit: __, ...o
 /** Return a warning if an order would take the account to the critical risk level, or else an empty string. */
 async function riskWarning(account_id: string, order: Terms): Promise<string> {
   if (order.offset !== 'OPEN') return ''
-  try {
-    const { warning, risk_ratio } = await dryRun(account_id, order)
-    return warning ? `${t('ratioAfter')}: ${percent(risk_ratio)}\n${t('criticalAfter')}` : ''
-  } catch (error) {
-    if (error instanceof ApiError) return '' // the order itself gets the same answer
-    throw error
-  }
+  const answer = dryRun(account_id, order).catch(() => undefined) // the order itself reports any error
+  const run = await Promise.race([answer, pause(DRY_RUN_WAIT_MS).then(() => undefined)])
+  return run?.warning ? `${t('ratioAfter')}: ${percent(run.risk_ratio)}\n${t('criticalAfter')}` : ''
 }
 
 /** Send the ticket's orders in sequence. It stops at one that is rejected or cancelled, so a failed close never opens a position. */

@@ -8,7 +8,7 @@ import { startReports } from '../../../../api/web/src/core/reports'
 import { token } from '../../../../api/web/src/core/session'
 import { connect } from '../../../../api/web/src/core/socket'
 import { accounts, clockSkewMs, instruments, orders, positions, ready, start, trades } from '../../../../api/web/src/core/state'
-import { fixedPrice, parts, plan, volume } from '../../../../api/web/src/core/ticket'
+import { fixedPrice, parts, plan, send, volume } from '../../../../api/web/src/core/ticket'
 import { closeAll } from '../../../../api/web/src/core/trading'
 
 const COPPER: any = { instrument_id: 'SHFE.cu2701', exchange_id: 'SHFE', price_tick: 10 }
@@ -179,4 +179,22 @@ test('a trade that arrives through both REST and the socket is listed once', () 
   trades.value = [bought]
   for (const trade of [bought, ...others]) Socket.newest.onmessage({ data: JSON.stringify(trade) })
   assert.deepEqual(trades.value.toReversed(), [bought, ...others])
+})
+
+test('an order does not wait for a dry run that gets no answer', async (context) => {
+  context.mock.timers.enable({ apis: ['setTimeout'] })
+  Object.assign(document, { getElementById: () => null })
+  exchange.answer = (_request, _body, query) => {
+    if (query.has('dry_run')) throw new Error('no answer')
+    return { order_id: 'O1', status: 'Submitted', filled_volume: 0 }
+  }
+  positions.value = new Map()
+  fixedPrice.value = 70_000
+  volume.value = 1
+  void send(COPPER, 'BUY')
+  for (let elapsed_ms = 0; elapsed_ms < 3_000; elapsed_ms += 100) {
+    await new Promise(setImmediate)
+    context.mock.timers.tick(100)
+  }
+  assert.equal(writes.filter(([, body]) => body.client_order_id).length, 1)
 })
