@@ -69,8 +69,7 @@ def test_the_price_list_starts_with_held_contracts_and_keeps_typed_prices_across
     expect(prices.locator("tbody tr")).to_contain_text(["Held by users", "SIM.x39", "Other contracts", "SIM.x0"])
     expect(page.get_by_role("button", name="Settle the day")).to_be_in_viewport()
     page.get_by_label("Price SIM.x39").fill("5")
-    for _ in range(2):
-        prices.get_by_role("button", name="Next").click()
+    prices.get_by_role("button", name="Next").dblclick()  # two quick clicks turn two pages
     expect(prices.locator(".pager")).to_contain_text("31–40 / 40")
     prices.get_by_role("searchbox").fill("x3")
     expect(page.get_by_label("Price SIM.x39")).to_have_value("5")
@@ -86,5 +85,10 @@ def test_the_overview_stops_saying_no_problems_when_nobody_answers(open_page, ma
         page.clock.fast_forward(2_000)
     page.clock.fast_forward(11_000)  # past the time for which a request is repeated silently
     expect(cluster).to_have_text("Unknown")
+    for _ in range(7):  # a read that is not polled would now pause for a minute
+        with page.expect_event("requestfailed"):
+            page.clock.fast_forward(61_000)
+        page.clock.fast_forward(11_000)
+        page.clock.run_for(1_000)
     page.unroute_all(behavior="wait")
     expect(cluster).to_contain_text("problem")

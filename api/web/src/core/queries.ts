@@ -23,19 +23,19 @@ export interface QueryState<T> {
 /** Return a function that reads a path, and tries again while the exchange is busy. Each read replaces the last one. */
 function useRead() {
   const latest = useRef<AbortController>(undefined)
-  const pending = useRef<AbortSignal>(undefined)
+  const pending = useRef<AbortSignal>(undefined) // of the read that has no answer or error yet
   const read = useCallback(<T>(path: string, done: (data: T) => void, failed: (message: string) => void) => {
     latest.current?.abort()
     const { signal } = (latest.current = new AbortController())
     pending.current = signal
-    patiently(() => call<T>('GET', path), signal, failed)
-      .then(
-        (data) => signal.aborted || done(data),
-        (error: Error) => signal.aborted || failed(error.message),
-      )
-      .finally(() => {
-        if (pending.current === signal) pending.current = undefined
+    const attempt = () =>
+      call<T>('GET', path).finally(() => {
+        if (pending.current === signal) pending.current = undefined // a poll need not wait for the growing pauses
       })
+    patiently(attempt, signal, failed).then(
+      (data) => signal.aborted || done(data),
+      (error: Error) => signal.aborted || failed(error.message),
+    )
   }, [])
   return { read, stop: () => latest.current?.abort(), isReading: () => !!pending.current }
 }

@@ -68,7 +68,7 @@ export function List<T>({
     shown.sort((a, b) => way * compare(sorted.of(a), sorted.of(b)))
   }
   const searchName = search?.name ?? `${name}.q`
-  const view = [sort, query.get(searchName)].join() // another order or search starts at the first page
+  const view = query.toString() // another order, search or filter starts at the first page
   const [chosen, choose] = useState({ view, first: 0 })
   const first = chosen.view === view && chosen.first < shown.length ? chosen.first : 0
   const page = shown.slice(first, first + pageSize)
@@ -181,7 +181,7 @@ export function List<T>({
         {!shown.length && !error && <p class="empty">{rows ? t('nothing') : '…'}</p>}
       </div>
       {shown.length > pageSize && (
-        <div class="ends pager">
+        <div class="pager">
           <span class="dim">
             {first + 1}–{first + page.length} / {shown.length}
           </span>

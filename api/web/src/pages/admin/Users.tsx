@@ -51,7 +51,6 @@ function All() {
   return (
     <Page title="users">
       <div class="beside">
-        {' '}
         <List
           name="users"
           search={{ name: 'find', hint: 'findUser' }}
