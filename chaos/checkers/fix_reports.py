@@ -11,7 +11,7 @@ from decimal import Decimal
 from chaos.checkers.api_values import money, price
 from chaos.checkers.base import Checker
 from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Pushed
+from chaos.history import AnyRecord, Fault, Pushed
 from node.exchange.events import (
     Event,
     ExpiryClosed,
@@ -36,8 +36,11 @@ class FixReports(Checker):
         self._received: dict[str, deque[tuple[int, Report]]] = {}  # by account, with their lines; not yet matched
         self._rejected: dict[tuple[str, str], int] = {}  # client and ClOrdID → line
         self._replayed = False
+        self._had_wrong_clock = False
 
     def record(self, line: int, record: AnyRecord) -> None:
+        if isinstance(record, Fault) and record.name.startswith("clock "):
+            self._had_wrong_clock = True
         if not isinstance(record, Pushed) or record.message["type"] != "fix":
             return
         fields = record.message["fields"]
@@ -53,6 +56,8 @@ class FixReports(Checker):
             first = self._rejected.setdefault((record.client, fields["11"]), line)
             if first != line:
                 self.report(f"{record.client} got two answers to request {fields['11']}", first, line)
+        elif self._had_wrong_clock and (fields["35"], fields.get("373")) == ("3", "10"):
+            pass  # FIX requires this Reject if the client's SendingTime is far from the exchange's clock
         else:
             self.report(f"{record.client} got an unexpected FIX message: {fields}", line)
 

@@ -15,6 +15,7 @@ from chaos import run as running
 from chaos.capabilities import Capability, detect
 from chaos.checkers.availability import Availability
 from chaos.checkers.connections import Connections
+from chaos.checkers.fix_reports import FixReports
 from chaos.directory import Run
 from chaos.history import Done, Fault, History, Invoke, LoadEnded, Majority, OutageLimit, Pushed
 from chaos.junit import junit
@@ -122,6 +123,16 @@ def test_a_run_that_breaks_off_during_a_fault_blames_no_late_event_on_the_exchan
     for line, record in enumerate(in_order(*ends, *fault("pause", 1, 1, healed_s)), 1):
         connections.record(line, record)
     assert connections.timed_out("trader", 1) == is_late
+
+
+@pytest.mark.parametrize(
+    ("name", "reason", "violations"), [("clock +600 s", "10", 0), ("clock +600 s", "5", 1), ("SIGKILL", "10", 1)]
+)
+def test_only_a_wrong_clock_excuses_a_rejected_fix_sending_time(name, reason, violations):
+    checker = FixReports()
+    checker.record(1, Fault(1, name, "n1, n2", "injected"))
+    checker.record(2, Pushed(2, "trader", {"type": "fix", "fields": {"35": "3", "373": reason}}))
+    assert checker.count == violations
 
 
 def saved(run, into, limit_s=None, *, ends=True, **fields):
