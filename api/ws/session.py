@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -49,7 +50,7 @@ from api.sockets import closing
 from api.sockets.closing import Close
 from api.sockets.connection import BaseConnection
 from api.sockets.encoding import Broadcast, Update
-from api.sockets.timers import Timer
+from api.sockets.timers import TICK_S, Timer
 from api.ws import idle_pings
 from api.ws import messages as ms
 from api.ws import requests as rq
@@ -67,6 +68,7 @@ log = logging.getLogger(__name__)
 AUTH_TIMEOUT_S: Final = 5.0
 AUTH_EXTENSIONS_MAX: Final = 5  # further timeouts, while it is this node that keeps the client waiting
 UNANSWERED_PINGS_MAX: Final = 2
+LAST_REPLIES_S: Final = 2.0  # how long a socket whose token has expired waits for the replies that it owes
 RESUME_CHUNK: Final = 500  # events resent per batch
 RESET_ORDERS_MAX: Final = 500  # live orders in a reset; clients fetch the rest with query_orders
 KEY_SCOPE_ERROR: Final = (
@@ -98,6 +100,7 @@ class Session:
         self._listening = False  # subscribed to backend topics
         self._reported_s = 0.0  # when the node last heard that this socket uses its login
         self._auth_extensions = 0
+        self._dropped = 0  # frames that arrived after the token had expired
         self._timer: Timer
         self._nursery: trio.Nursery
         self._pipeline: Pipeline  # this and the next two are set after authentication
@@ -169,7 +172,9 @@ class Session:
         now_s = self._context.clock.wall_ns() / 1e9
         left_s = caller.claims.expires_s - now_s
         if left_s <= 0:
-            self._close_with(None, Unauthenticated("the token has expired"))
+            self._connection.refusing = True
+            if self._expire(deadline := trio.current_time() + LAST_REPLIES_S):
+                self._timer = Timer(TICK_S, partial(self._expire, deadline), self.broken)
             return None
         if caller.claims.is_access_token and abs(now_s - self._reported_s) >= REPORT_S:
             self._reported_s = now_s
@@ -178,6 +183,15 @@ class Session:
         if settings.idle_minutes:  # a long heartbeat must not let the login idle out
             left_s = min(left_s, settings.idle_minutes * 60 / 2)
         return min(settings.heartbeat_seconds, left_s)
+
+    def _expire(self, deadline: float) -> float | None:
+        """Close the socket once the requests from before the token's expiry have their replies. Until then, return the
+        time to wait.
+        """
+        if self._pipeline.owes_replies and trio.current_time() < deadline:
+            return TICK_S
+        self._close_with(None, Unauthenticated("the token has expired"))
+        return None
 
     @property
     def user_ids(self) -> list[str]:
@@ -213,11 +227,12 @@ class Session:
         self._connection.send_frame(codec.frame(codec.encode(message)))
 
     def _close_with(self, message_id: rq.MessageId, error: ApiError, why: Close = closing.NOT_AUTHENTICATED) -> None:
-        """Close the socket, and explain why in an `error` message unless a request is unanswered.
+        """Close the socket, and explain why in an `error` message unless a client could take that for a reply.
 
-        A client would take that message for the request's reply, although the request may still be executed.
+        A request that is owed a reply may still be executed. A client with one dropped frame would fail that frame,
+        instead of sending it again.
         """
-        if self._caller is None or not self._pipeline.owes_replies:
+        if self._caller is None or not (self._pipeline.owes_replies or self._dropped == 1):
             self._send(failed(ms.ErrorMessage, message_id, error))
         self._connection.close(why)
 
@@ -225,7 +240,8 @@ class Session:
 
     async def _take_burst(self, payloads: Sequence[Payload]) -> None:
         while payloads := payloads[self.take(payloads) :]:
-            if self._connection.closing:
+            if self._connection.closing or self._connection.refusing:
+                self._dropped += len(payloads)
                 return
             auth, payloads = read(self._connection.codec, payloads[0]), payloads[1:]
             if not self._throttle_renewal(auth):

@@ -52,6 +52,7 @@ class Round:
         self.sessions = []  # the node's side of each connection
         self.patches = ExitStack()
         self.later_frames = []
+        self.commits_first = False  # the held requests reach the log before the socket ends
         self._count = 0
 
     async def plan(self, frames):
@@ -130,6 +131,12 @@ class Round:
     async def end_4401(self):
         self.node.clock.offset_ns += 3_700 * 10**9
         self.session._beat()
+
+    async def end_4401_after_the_last_replies(self):
+        self.patches.enter_context(mock.patch("api.ws.session.LAST_REPLIES_S", 100.0, create=True))
+        self.commits_first = True
+        self.later_frames = [[self._order()] for _ in range(self.rng.randrange(3))]
+        await self.end_4401()
 
     async def end_4401_as_older_nodes_do(self):
         self.session._send(pipeline.failed(ErrorMessage, None, Unauthenticated("the token has expired")))
@@ -212,11 +219,14 @@ async def play(round_, program, ending, frames):
     with round_.patches as patches:
         patches.enter_context(mock.patch.object(node.replica, "propose", hold))
         patches.enter_context(mock.patch.object(pipeline, "STALE_S", 100.0))  # the node keeps reading meanwhile
+        patches.enter_context(mock.patch("api.ws.session.LAST_REPLIES_S", 0.0, create=True))
         patches.enter_context(mock.patch.object(Session, "run", noted_run))
         await tell(program, await round_.plan(frames))
         await until(lambda: held)
         await getattr(round_, ending)()
         await tell(program, round_.later_frames)
+        if round_.commits_first:
+            release()
         await until(lambda: round_.connection.closing)
         if rng.random() < 0.5:  # otherwise the client's repeats overtake the first copies
             release()

@@ -21,6 +21,7 @@ from api.sockets.outbox import BaseOutbox
 from api.ws import dispatch, pipeline, session
 from api.ws import requests as rq
 from node.exchange.commands import RevokeTokens
+from tests.api.client.websocket.test_outcomes import until
 from tests.api.exchange import COPPER, Node, client, exchange, order
 from tests.api.sockets import Trader
 
@@ -235,6 +236,33 @@ async def test_token_expiry_does_not_wait_for_the_next_heartbeat(tmp_path: Path)
                 while True:
                     await ws.recv()
             assert closed.value.rcvd is not None and closed.value.rcvd.code == 4401
+
+
+@pytest.mark.parametrize("late_count", [0, 1, 2])
+async def test_an_expiring_socket_answers_the_earlier_requests_and_runs_no_later_ones(node, monkeypatch, late_count):
+    sessions, run = [], session.Session.run
+    monkeypatch.setattr(session.Session, "run", lambda one: sessions.append(one) or run(one))
+    monkeypatch.setattr(session, "LAST_REPLIES_S", 100.0, raising=False)
+    monkeypatch.setattr(pipeline, "STALE_S", 100.0)
+    alice, account = await node.add_trader("alice")
+    request = {"type": "submit_order", **order(account)}
+    async with Trader.connect(node, alice) as hers:
+        with node.holding() as held:
+            await hers.send(request | {"id": 1})
+            await until(lambda: held)
+            node.clock.offset_ns = 25 * 3_600 * 10**9
+            sessions[0]._beat()
+            for number in range(late_count):
+                await hers.send(request | {"id": 2 + number})
+            await until(lambda: sessions[0]._connection.closing or sessions[0]._dropped == late_count)
+        assert (await hers.reply())["success"]
+        if late_count == 1:  # a client would take the error for that request's reply
+            with pytest.raises(ConnectionClosed):
+                await hers.reply()
+        else:
+            assert (await hers.reply())["error"]["message"] == "the token has expired"
+        assert await hers.closed() == 4401
+    assert node.machine.order_count == 1
 
 
 async def test_revoking_closes_the_sockets_of_that_user_only(node: Node) -> None:

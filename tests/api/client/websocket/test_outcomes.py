@@ -69,6 +69,7 @@ async def test_a_long_list_gets_a_result_for_each_order_if_the_socket_ends(node)
 
 @pytest.mark.parametrize("has_new_token", [False, True])
 async def test_a_token_that_expires_during_an_order_is_replaced_or_named(tmp_path, monkeypatch, has_new_token):
+    monkeypatch.setattr("api.ws.session.LAST_REPLIES_S", 0.0)
     sessions, run = [], Session.run
     monkeypatch.setattr(Session, "run", lambda session: sessions.append(session) or run(session))
     async with exchange(tmp_path, token_hours=1) as cluster:
@@ -84,6 +85,7 @@ async def test_a_token_that_expires_during_an_order_is_replaced_or_named(tmp_pat
                     if has_new_token:
                         client.use_token(node.token(alice))
                     sessions[-1]._beat()
+                    await until(lambda: sessions[0]._connection.closing)
                 (result,) = await ticket.wait()
                 if has_new_token:
                     assert result.status == "Accepted"
