@@ -10,6 +10,7 @@ import logging
 import math
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final
@@ -49,6 +50,14 @@ Tell = Callable[[str, dict[str, Any]], None]  # reports the fields of an order t
 Complain = Callable[[ErrorBody, str], None]
 
 
+@dataclass(slots=True)
+class Copies:
+    """The uncommitted orders with one id. A client that reconnects can send an order again before it is committed."""
+
+    count: int = 0
+    rejected: set[Orders] = field(default_factory=set)  # the clients that wait for the last copy's result
+
+
 class Orders:
     """Handles one client's orders and cancels for one account."""
 
@@ -60,9 +69,10 @@ class Orders:
         tell: Tell,
         complain: Complain,
         broken: Callable[[], None],
+        copies: dict[tuple[str, str], Copies],
     ) -> None:
         """Create the handler for a DIFF client's orders. It calls `broken` if an order's result cannot be delivered to
-        the client.
+        the client. All clients share `copies`, by account and order id.
         """
         self._services = services
         self._backend = services.backend
@@ -74,6 +84,7 @@ class Orders:
         self._tell = tell
         self._notify_error = complain
         self._placing: set[str] = set()  # the ids of uncommitted orders
+        self._copies = copies
         self._in_flight = 0
 
     # Orders
@@ -93,11 +104,17 @@ class Orders:
             self._report_rejection(pack, refusal)
         else:
             self._placing.add(pack.order_id)
+            self._copies.setdefault((self._account_id, pack.order_id), Copies()).count += 1
 
     def _placed(self, pack: rq.InsertOrder, error: ErrorBody | None) -> None:
         self._placing.discard(pack.order_id)
+        copies = self._copies[self._account_id, pack.order_id]
+        copies.count -= 1
+        if not copies.count:
+            del self._copies[self._account_id, pack.order_id]
         if error is not None and error.outcome == "not_executed":
-            self._report_rejection(pack, error)
+            for client in copies.rejected | {self}:
+                client._report_rejection(pack, error)
         elif error is not None:
             self._notify_error(error, "下单")
 
@@ -106,9 +123,14 @@ class Orders:
         another order that exists or is still being submitted.
         """
         found = self._look_up(pack.order_id)
-        if pack.order_id not in self._placing and not (found.used and found.order_id):
+        copies = self._copies.get((self._account_id, pack.order_id))
+        is_taken = copies is not None or (found.used and found.order_id)
+        if copies is not None:
+            copies.rejected.add(self)
+        if not is_taken:
             self._tell(pack.order_id, refused_order(self._key, pack, found.time_ns, display_text(error)))
-        self._notify_error(error, "下单失败")
+        # A busy node has not compared the two orders, so this one may be a repeat.
+        self._notify_error(error, "下单" if is_taken and error.retry != "no" else "下单失败")
 
     # Cancels
 

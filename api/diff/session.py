@@ -363,7 +363,9 @@ class Session:
         self._trader = trader
         key = pack.user_name
         self._portfolio = Portfolio(key, self._backend, trader, self._start or program_start(pack.password))
-        self._orders = Orders(services, trader, key, self._report_order, self.notify_error, self.broken)
+        self._orders = Orders(
+            services, trader, key, self._report_order, self.notify_error, self.broken, self._shared.copies
+        )
         self._account_requests = AccountRequests(self._backend, trader, key, self, self._connection.address)
         self._report_use()
         if trader.caller.key_id:

@@ -13,6 +13,7 @@ from api.diff.market_data.graphql import ContractQueries
 from api.diff.market_data.main_contracts import MainContractTracker
 from api.diff.market_data.series import SeriesFeed
 from api.diff.market_data.symbols import Symbols
+from api.diff.orders import Copies
 from api.diff.peek_reader import PeekReader
 from api.diff.push_scheduler import PushScheduler
 from api.limits import request_cost
@@ -29,6 +30,7 @@ class SharedState:
     mains: MainContractTracker
     contracts: ContractQueries
     series: WeakSet[SeriesFeed] = field(default_factory=WeakSet)  # series that are in use
+    copies: dict[tuple[str, str], Copies] = field(default_factory=dict)  # by account and order id
 
     @property
     def context(self) -> ApiContext:

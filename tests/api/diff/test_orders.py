@@ -6,7 +6,8 @@ from decimal import Decimal
 
 import pytest
 
-from consensus.errors import OutcomeUnknown
+from consensus.errors import OutcomeUnknown, Overloaded
+from tests.api.client.websocket.test_outcomes import until
 from tests.api.diff.client import Client
 from tests.api.exchange import COPPER, Node
 
@@ -244,3 +245,20 @@ async def test_a_cancel_with_an_unknown_outcome_is_not_called_failed(node: Node,
         notice = await alice.notified("结果未知")
         assert notice["content"].startswith("撤单: ")
         await alice.order("one", "FINISHED")
+
+
+@pytest.mark.parametrize(("cash", "status"), [(1_000_000, "ALIVE"), (0, "FINISHED")])
+async def test_a_busy_node_lets_the_first_copy_of_a_resent_order_decide(node: Node, monkeypatch, cash, status) -> None:
+    await node.add_trader("alice", cash=cash)
+    async with Client.trader(node, "alice") as old, Client.trader(node, "alice") as new:
+        with node.holding() as held:
+            await old.insert("one")
+            await until(lambda: held)
+            monkeypatch.setattr(node.replica, "check_admission", lambda *_, **__: Overloaded(9, 9, 20))
+            await new.insert("one")
+            notice = await new.notified("下单")
+            assert new.mine("orders", "one") is None
+            assert "失败" not in notice["content"]
+        order = await new.until(lambda: new.mine("orders", "one"))
+        assert order["status"] == status
+        assert cash or "资金不足" in order["last_msg"]
