@@ -312,8 +312,12 @@ async def _serve(
             if principal is not None:
                 _record_denial(services, route, principal, request.address, error)
             raise
+        except ApiError as error:
+            if call.has_executed and error.body.retry != "no":  # "not executed" would invite a retry of the first step
+                error.body = replace(error.body, outcome="unknown")
+            raise
         except ConsensusError as error:
-            if call.has_committed:  # "not executed" would invite a retry that repeats the first step
+            if call.has_executed:
                 raise OutcomeUnknown(f"the request's first step was executed, but then: {error}") from None
             raise
     mark_known()

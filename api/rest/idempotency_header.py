@@ -10,6 +10,7 @@ its format must never change.
 from __future__ import annotations
 
 import json
+from functools import cache
 from hashlib import blake2b
 from typing import Any, Final
 
@@ -63,7 +64,15 @@ def _given_fields(value: Any) -> Any:
         return list(map(_given_fields, value))
     if not isinstance(value, msgspec.Struct):
         return value
-    names = value.__struct_fields__
-    defaults = dict(zip(reversed(names), reversed(value.__struct_defaults__), strict=False))
-    given = {name: getattr(value, name) for name in names if not name.endswith("password")}
-    return {name: _given_fields(item) for name, item in given.items() if name not in defaults or item != defaults[name]}
+    defaults = _defaults(type(value))
+    given = {name: getattr(value, name) for name in defaults if not name.endswith("password")}
+    return {name: _given_fields(item) for name, item in given.items() if item != defaults[name]}
+
+
+@cache
+def _defaults(kind: type[msgspec.Struct]) -> dict[str, Any]:
+    """Return each field's default value, which is `NODEFAULT` for a required field."""
+    return {
+        field.name: field.default_factory() if callable(field.default_factory) else field.default
+        for field in msgspec.structs.fields(kind)
+    }

@@ -68,7 +68,7 @@ class Call:
     client: str = ""  # the client program's name
     authorization: str | None = None  # the raw header, which is not verified on a public route
     trace: Trace | None = None
-    has_committed: bool = False  # a command of this request is in the log
+    has_executed: bool = False  # a command of this request has succeeded
 
     @property
     def principal(self) -> Principal:
@@ -150,12 +150,12 @@ class Call:
             pending_by_user[user_id] -= 1
             if not pending_by_user[user_id]:
                 del pending_by_user[user_id]
-        self.has_committed = True
         if self.trace is not None:
             self.trace.commits(receipts[0].index)
         results: list[Result | Exception] = []
         for command, receipt in zip(commands, receipts, strict=True):
             answer = self.services.answers.of(command, receipt)
+            self.has_executed |= answer.error is None
             results.append(answer.error if answer.error is not None else Result(answer.data, answer.receipt))
         return results + refused
 

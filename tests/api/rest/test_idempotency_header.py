@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from api.errors import Refused
 from api.rest import ROUTES
 from api.rest.idempotency_header import takes_key, with_keys
 from api.schemas.encoding import encode
@@ -12,6 +14,7 @@ from api.schemas.trading import read_query
 from api.settings import Bank
 from api.spec.examples import example_of
 from consensus.errors import NotLeader
+from node.exchange import rejects
 from node.exchange.commands import PlaceOrder, RaiseRules
 from node.exchange.levels.rules import LEVELS, NEWEST
 from node.exchange.types import Role
@@ -151,9 +154,10 @@ async def test_a_repeat_through_a_follower_after_a_failover_runs_nothing(tmp_pat
     assert (again["receipt"], again["data"]["repeated"]) == (first["receipt"], True)
 
 
-async def test_an_opened_account_is_not_denied_if_its_deposit_fails(node, monkeypatch):
+@pytest.mark.parametrize("error", [NotLeader(None, 1), Refused(rejects.SETTLEMENT_IN_PROGRESS)])
+async def test_an_opened_account_is_not_denied_if_its_deposit_fails(node, monkeypatch, error):
     root, _ = await holder(node)
-    submit, failures = node.replica.submit, [NotLeader(None, 1), None]
+    submit, failures = node.replica.submit, [error, None]
 
     async def fail_second(commands):
         if failures and (failure := failures.pop()):
@@ -189,6 +193,15 @@ def test_every_route_gets_distinct_keys_that_reveal_no_password(route):
 def test_the_key_is_the_same_in_every_release():
     (route,) = [route for route in KEYED if route.path == "/api/order/submit"]
     assert keys_of(route, order("ACC_00000001")) == ["facd7c80bb71cb54c17503336d5a7c02"]
+
+
+def test_a_later_release_with_more_optional_fields_derives_the_same_key():
+    (route,) = [route for route in KEYED if route.path == "/api/order/cancel-all"]
+    more = [("count", int, 0), ("names", list[str], []), ("terms", dict[str, int], {})]
+    later = msgspec.defstruct("Later", more, bases=(route.read_body.kind,), kw_only=True, frozen=True)
+    bodies = [kind(account_id="ACC_00000001") for kind in (route.read_body.kind, later)]
+    first, second = (with_keys("one", route, {}, None, body, NEWEST)[1].request_id for body in bodies)
+    assert first == second != ""
 
 
 async def test_openapi_and_cors_name_the_header(node):
