@@ -69,7 +69,7 @@ class Orders:
         tell: Tell,
         complain: Complain,
         broken: Callable[[], None],
-        copies: dict[tuple[str, str], Copies],
+        copies: dict[tuple[str, str], Copies] | None = None,
     ) -> None:
         """Create the handler for a DIFF client's orders. It calls `broken` if an order's result cannot be delivered to
         the client. All clients share `copies`, by account and order id.
@@ -84,7 +84,7 @@ class Orders:
         self._tell = tell
         self._notify_error = complain
         self._placing: set[str] = set()  # the ids of uncommitted orders
-        self._copies = copies
+        self._copies = {} if copies is None else copies
         self._in_flight = 0
 
     # Orders
