@@ -281,7 +281,7 @@ async def _serve(
     sent = request.body or (b"{}" if route.takes_empty_body() else b"")
     body = route.read_body(sent) if route.read_body is not None else None
     if request.idempotency_key:
-        query, body = with_keys(request.idempotency_key, route, path, query, body, services.context.machine.rules)
+        query, body = with_keys(request.idempotency_key, route, path, query, body, services.context.machine)
     history_pages.begin_request(principal)
     if route.access is Access.READ:  # the response reflects at least this index
         headers["X-Applied-Index"] = str(services.context.machine.index)
@@ -314,7 +314,7 @@ async def _serve(
             raise
         except ApiError as error:
             if call.has_executed and error.body.retry != "no":  # "not executed" would invite a retry of the first step
-                error.body = replace(error.body, outcome="unknown")
+                error.body = replace(error.body, outcome="unknown", retry="same_id")
             raise
         except ConsensusError as error:
             if call.has_executed:

@@ -111,7 +111,7 @@ class Principal:
         return _owned_by(machine.accounts.get(name) if user is None else self._only_account(user), name, user_id)
 
     def _only_account(self, user: User) -> Account:
-        accounts = [account for account in user.accounts.values() if not account.closed and not account.retired]
+        accounts = open_accounts(user)
         if len(accounts) == 1:
             return accounts[0]
         if not accounts:
@@ -140,6 +140,10 @@ class Principal:
         if order is None or (order.account.user is not self.user and not self.may(view_all)):
             raise Refused(rejects.ORDER_NOT_FOUND, f"order_id {order_id!r}", zh=str(order_id))
         return order
+
+
+def open_accounts(user: User) -> list[Account]:
+    return [account for account in user.accounts.values() if not account.closed and not account.retired]
 
 
 def _owned_by(account: Account | None, name: str, user_id: str | None) -> Account:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 from msgspec.structs import replace
@@ -22,6 +24,7 @@ from tests.api.exchange import COPPER, PASSWORD, YUAN, client, conditional, exch
 from tests.node.exchange.driver import BUY, OPEN, SELL, copper
 
 SAME = {"Idempotency-Key": "8e03978e-40d5-43e8-bc93-6894a57f9324"}
+MACHINE = SimpleNamespace(rules=NEWEST, users={})
 KEYED = [route for route in ROUTES if takes_key(route)]
 
 
@@ -124,6 +127,21 @@ async def test_another_header_request_or_key_runs_again_and_a_dry_run_uses_up_no
     assert booked == [0, 1, 11, 12, 13, 14, 14, 14]
 
 
+@pytest.mark.parametrize("field", ["user_id", "account_id"])
+@pytest.mark.parametrize("path", ["/api/account/deposit", "/admin/deposit", "/api/order/submit"])
+async def test_a_users_id_and_her_only_accounts_id_make_the_same_request(node, path, field):
+    root, account = await holder(node)
+    terms = order(account, price=69_000) if "order" in path else {"amount": 77}
+    terms.pop("account_id", None)
+    async with client(node, root) as http:
+        first = (await http.post(path, json=terms | {field: root}, headers=SAME)).json()
+        second = (await http.post("/api/account/open", json={"account_name": "second", "init_cash": 10**6})).json()
+        again = (await http.post(path, json=terms | {"account_id": account}, headers=SAME)).json()
+        other = (await http.post(path, json=terms | {"account_id": second["data"]["account_id"]}, headers=SAME)).json()
+    assert again["receipt"] == first["receipt"] != other["receipt"]
+    assert other["success"]
+
+
 async def test_a_repeat_after_a_roll_stays_with_its_contract(node):
     await node.apply(replace(copper(), instrument_id="SHFE.cu2702"))
     root, account = await node.add_trader("root")
@@ -167,7 +185,8 @@ async def test_an_opened_account_is_not_denied_if_its_deposit_fails(node, monkey
     monkeypatch.setattr(node.replica, "submit", fail_second)
     body = {"account_name": "second", "init_cash": 500}
     async with client(node, root) as http:
-        assert (await http.post("/api/account/open", json=body, headers=SAME)).json()["error"]["outcome"] == "unknown"
+        failed = (await http.post("/api/account/open", json=body, headers=SAME)).json()["error"]
+        assert (failed["outcome"], failed["retry"]) == ("unknown", "same_id")
         opened = (await http.post("/api/account/open", json=body, headers=SAME)).json()["data"]
     assert len(node.machine.users[root].accounts) == 2
     assert node.machine.accounts[opened["account_id"]].marked_balance() == 500 * YUAN
@@ -175,7 +194,7 @@ async def test_an_opened_account_is_not_denied_if_its_deposit_fails(node, monkey
 
 def keys_of(route, sent):
     body = route.read_body(encode(sent)) if route.read_body else None
-    query, body = with_keys("one", route, {}, read_query(route.query, {}), body, NEWEST)
+    query, body = with_keys("one", route, {}, read_query(route.query, {}), body, MACHINE)
     parts = getattr(body, "orders", [body or query])
     return [getattr(part, "client_order_id", "") or part.request_id for part in parts]
 
@@ -200,7 +219,7 @@ def test_a_later_release_with_more_optional_fields_derives_the_same_key():
     more = [("count", int, 0), ("names", list[str], []), ("terms", dict[str, int], {})]
     later = msgspec.defstruct("Later", more, bases=(route.read_body.kind,), kw_only=True, frozen=True)
     bodies = [kind(account_id="ACC_00000001") for kind in (route.read_body.kind, later)]
-    first, second = (with_keys("one", route, {}, None, body, NEWEST)[1].request_id for body in bodies)
+    first, second = (with_keys("one", route, {}, None, body, MACHINE)[1].request_id for body in bodies)
     assert first == second != ""
 
 
