@@ -210,7 +210,7 @@ class Tokens:
         """Issue an access token, and return it with its expiry time in Unix seconds.
 
         Revoking the user's tokens invalidates it earlier. Raises Unauthenticated if the login session is too old or its
-        API key was revoked.
+        API key has ended.
         """
         now = int(self.now_s())
         since = grant.since_s or now
@@ -221,6 +221,8 @@ class Tokens:
                 raise Unauthenticated("the API key was revoked", TOKEN_REVOKED)
             if key.expires_ns:
                 expires = min(expires, key.expires_ns // 10**9)
+                if key.expires_ns // 10**9 <= now:
+                    raise Unauthenticated("the API key has expired", zh="API 密钥已过期")
         if expires <= now:
             raise self._too_old()
         claims = {

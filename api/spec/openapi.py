@@ -41,7 +41,7 @@ _KEY_HEADER: Final = {
     "in": "header",
     "required": False,
     "description": "A new value for each request that you mean to run, and the same for its retries. It stands in for "
-    "a missing `client_order_id` or `request_id`.",
+    "a missing `client_order_id` or `request_id`. Resend the very same body: a changed request runs as a new one.",
     "schema": {"type": "string"},
 }
 _ERRORS: Final = {

@@ -481,6 +481,17 @@ def test_a_busy_node_says_nothing_about_a_batch_whose_response_was_lost():
         assert result.may_have_run
 
 
+@pytest.mark.parametrize("is_first_lost", [False, True])
+def test_an_errors_text_says_if_the_order_may_have_run(is_first_lost):
+    harness = FlowHarness()
+    harness.start(harness.calls.submit(ORDER_OF_ONE))
+    if is_first_lost:
+        harness.give(BROKEN)
+    with pytest.raises(errors.Forbidden) as failed:
+        harness.give(failure(403, 9006))
+    assert ("may have been executed" in str(failed.value)) == is_first_lost
+
+
 def test_a_failed_part_of_a_long_list_of_cancels_keeps_the_earlier_results():
     harness = FlowHarness()
     harness.start(harness.calls.cancel_many("ACC_00000001", [f"O{number}" for number in range(1001)]))

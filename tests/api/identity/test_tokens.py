@@ -9,7 +9,7 @@ import jwt
 import pytest
 
 from api.errors import TOKEN_REVOKED, Unauthenticated
-from api.identity.tokens import KeysError, TokenKeys, Tokens
+from api.identity.tokens import Grant, KeysError, TokenKeys, Tokens
 from node.exchange.identity.users import User
 
 KEY, OLD_KEY = b"k" * 32, b"o" * 32
@@ -54,6 +54,13 @@ def test_an_issued_token_is_accepted_and_cached(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr(jwt, "decode", decode)
     assert world.verify(token) == "U00000001" == world.verify(token)
     assert decode.call_count == 1
+
+
+def test_a_key_that_expires_during_the_login_is_named() -> None:
+    world = World()
+    world.user.keys["k"] = Mock(expires_ns=NOW * 10**9)
+    with pytest.raises(Unauthenticated, match="API key has expired"):
+        world.tokens.issue(world.user, Grant(key_id="k"))
 
 
 def test_a_cached_token_still_expires() -> None:

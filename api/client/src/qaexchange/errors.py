@@ -110,6 +110,12 @@ class ClientError(Exception):
         self.retry_after_s = retry_after_s
         self.after_unknown = False  # True if an earlier attempt of this call got no response
 
+    def __str__(self) -> str:
+        text = super().__str__()
+        if self.after_unknown and self.may_have_run and not isinstance(self, OutcomeUnknown):
+            return f"{text}. An earlier attempt may have been executed"
+        return text
+
     @property
     def may_have_run(self) -> bool:
         """True if the command may have been executed in spite of this error.

@@ -17,6 +17,7 @@ class PastPage(Page, kw_only=True):
     """One page of a list that may be read from the history database instead of from memory.
 
     For a page from the history, pass `next_cursor` to get the next one. It is null on the last page.
+    A page from memory may have none, so compare `total` with the number of items, and ask for the next `page`.
     """
 
-    next_cursor: str | None = None  # pass it as `cursor` to get the next page; null on the last page
+    next_cursor: str | None = None  # `cursor` of the next page; null on the last page, and in lists without cursors
