@@ -258,6 +258,8 @@ class _Sender:
                     if answer.too_late:
                         break
                     result.ticks += sum(time_ns >= until_ns for time_ns, *_ in command.ticks)
+                    last_window = command.ticks[-1][0] // history_import.WINDOW_NS  # the exchange skips the rest of it
+                    until_ns = max(until_ns, (last_window + 1) * history_import.WINDOW_NS)
                 yield day.trading_day, bars_of(snapshots, period, day.trading_day)
             self._sent()
 

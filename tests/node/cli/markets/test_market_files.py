@@ -57,6 +57,15 @@ async def test_import_skips_an_incomplete_day_and_can_be_repeated(tmp_path, type
     assert daily["data"] == [[68_100, 8]]
 
 
+async def test_import_does_not_count_the_ticks_that_an_overfull_bar_loses(tmp_path, typed, admin):
+    header, _, first, last, _ = TICKS.splitlines()
+    burst = [f"cu2405,2024-01-12 21:00:03.{n:03},68000,{6 + n},67990,1,68010,1" for n in range(600)]
+    (path := tmp_path / "ticks.csv").write_text("\n".join([header, first, *burst, last.replace(",8,", ",700,")]))
+    (result,) = json.loads(await typed(f"market import {path} --into cu2701 --json"))
+    [[stored]] = json.loads(await typed("query --json", "SELECT count(price) FROM ticks"))["data"]
+    assert result["ticks"] == stored == 502
+
+
 def daily_bars(folder):
     rows = (f"cu2701,2024-01-{day},68000,68000,68000,68000,2,5,9" for day in (15, 16, 17))
     (path := folder / "bars.csv").write_text(
