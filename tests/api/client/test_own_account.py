@@ -7,7 +7,7 @@ from types import SimpleNamespace as Body
 import pytest
 
 from qaexchange import NewOrder, Strategy, errors
-from qaexchange.strategy import StrategyError, live
+from qaexchange.strategy import StrategyError, live, stop_file
 from qaexchange.testing import Exchange
 from tests.api.client.test_live_strategy import NAME, failing
 from tests.api.client.test_saved_stops import Market, placing
@@ -98,7 +98,7 @@ class TradedMain(TwoAccounts, Account):
 def test_a_name_does_not_abandon_lots_without_a_stop(earlier_name):
     market = TradedMain()
     market.run(trading(2), account_id="main", name=earlier_name)
-    with pytest.raises(StrategyError, match=r"choose one of your accounts with --account: .* still holds lots in A1"):
+    with pytest.raises(StrategyError, match=r"one of your accounts with --account: .* may still hold lots in A1"):
         market.chosen(name="meal")
     market.by_hand(-2)
     market.by_hand(1)
@@ -110,8 +110,27 @@ def test_lots_that_a_name_has_taken_over_count_after_an_edit():
     market = TradedMain()
     market.run(trading(2), account_id="main")
     market.run(trading(), account_id="main", name="meal")
-    with pytest.raises(StrategyError, match="still holds lots in A1"):
+    with pytest.raises(StrategyError, match="may still hold lots in A1"):
         market.chosen(name="meal", parameters={"risk": 2})
+
+
+@pytest.mark.parametrize("round_trips", [150, 600], ids=["beyond the lookups", "beyond the listed trades"])
+def test_lots_that_are_too_old_to_trace_may_be_the_runs(round_trips):
+    market = TradedMain()
+    market.run(trading(2), account_id="main", name="meal")
+    for _ in range(round_trips):
+        market.by_hand(1)
+        market.by_hand(-1)
+    with pytest.raises(StrategyError, match="may still hold lots in A1"):
+        market.chosen(name="meal")
+
+
+def test_a_name_does_not_abandon_orders_that_another_machine_has_placed(tmp_path, monkeypatch):
+    market = TradedMain()
+    market.run(BIDDER, Market.kill, account_id="main", name="meal")
+    monkeypatch.setattr(stop_file, "folder", lambda: tmp_path)
+    with pytest.raises(StrategyError, match="still has live orders in A1"):
+        market.chosen(name="meal")
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -249,5 +268,16 @@ def test_on_an_exchange_a_name_finds_its_lots_in_a_former_main_contract():
         live.run(Once, trader.client, name="meal")
         exchange.settle(roll="rb2705")
         trader.client.open_account("meal")
-        with pytest.raises(StrategyError, match=f"still holds lots in {trader.account_id}"):
+        with pytest.raises(StrategyError, match=f"may still hold lots in {trader.account_id}"):
             live.run(Once, trader.client, name="meal")
+
+
+def test_a_name_finds_its_lots_in_a_month_that_its_instruments_do_not_name():
+    """A strategy that names one month can trade the main contract by the product's code."""
+    market = TradedMain()
+    market.run(trading(2), account_id="main", name="meal")
+    (position,) = market.positions("A1")
+    position.instrument_id = market.traded[0].instrument_id = "SHFE.ru2809"
+    market.positions = lambda account_id: [position] if account_id == "A1" else []
+    with pytest.raises(StrategyError, match="lots in A1"):
+        market.chosen(name="meal")

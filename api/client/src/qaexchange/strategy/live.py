@@ -245,21 +245,19 @@ class Live:
             if not (is_first_start or file.exists()):
                 continue
             strategies = {self.marks.strategy, file.read().former_mark or self.marks.unnamed}
-            if self._holds_lots(account.account_id, strategies):
-                raise StrategyError(
-                    f"{own_account.choices(accounts)}. This run still holds lots in {account.account_id}"
-                )
+            if left := self._left_on_exchange(account.account_id, strategies):
+                raise StrategyError(f"{own_account.choices(accounts)}. This run {left} in {account.account_id}")
         self._log.print_line(f"trading in the account {self.marks.name} ({self.account_id})")
 
-    def _holds_lots(self, account_id: str, strategies: set[str]) -> bool:
-        """Ask the exchange, because only a template saves its lots. They may be in a former main contract."""
-        trader = self._trader
-        positions = [
-            position
-            for position in self._ask(self._client.positions, account_id)
-            if position.instrument_id in trader.watches or position.instrument_id.rstrip(digits) in trader.products
-        ]
-        return own_account.holds_lots(self._account_reader(account_id), lots_by_side(positions), strategies)
+    def _left_on_exchange(self, account_id: str, strategies: set[str]) -> str:
+        """Describe what the run has in an account. Only a template saves its lots, and a file may be lost."""
+        reader = self._account_reader(account_id)
+        if own_account.has_orders(reader, strategies):
+            return "still has live orders"
+        products = {name.rstrip(digits) for name in self._trader.watches}  # any month may have been the main one
+        positions = self._ask(self._client.positions, account_id)
+        lots = lots_by_side(position for position in positions if position.instrument_id.rstrip(digits) in products)
+        return "may still hold lots" if own_account.may_hold_lots(reader, lots, strategies) else ""
 
     def restore_stops(self, owner: StopOwner) -> None:
         self.stops.restore(owner)

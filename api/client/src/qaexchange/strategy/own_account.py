@@ -40,18 +40,30 @@ def choices(accounts: Sequence[models.Account]) -> str:
     return f"choose one of your accounts with --account: {names}"
 
 
-def holds_lots(reader: AccountReader, lots: Counter[Side], strategies: Collection[str]) -> bool:
-    """Return True if orders with one of these marks have led to an account's lots. `reader` has read no trades yet."""
-    if not +lots:
-        return False
-    trades = reversed(reader.new_trades(complete=False))
-    marks = (reader.mark_of(trade.order_id) for trade in _trades_since_flat(trades, lots))
+def has_orders(reader: AccountReader, strategies: Collection[str]) -> bool:
+    """Return True if an account has a live order with one of these marks."""
+    marks = (parse(order.client_order_id or "") for order in reader.live_orders())
     return any(mark is not None and mark.strategy in strategies for mark in marks)
 
 
-def _trades_since_flat(newest_first: Iterable[models.Trade], held: Counter[Side]) -> Iterator[models.Trade]:
-    """Yield a trade of each order that has led to the lots held, for up to `LOOKUPS_MAX` orders."""
-    lots = held.copy()
+def may_hold_lots(reader: AccountReader, held: Counter[Side], strategies: Collection[str]) -> bool:
+    """Return True if orders with one of these marks have led to an account's lots, or if some lots are too old to
+    trace. `reader` has read no trades yet.
+    """
+    if not +held:
+        return False
+    untraced = held.copy()
+    for trade in _trades_since_flat(reversed(reader.new_trades(complete=False)), untraced):
+        mark = reader.mark_of(trade.order_id)
+        if mark is not None and mark.strategy in strategies:
+            return True
+    return bool(+untraced)
+
+
+def _trades_since_flat(newest_first: Iterable[models.Trade], lots: Counter[Side]) -> Iterator[models.Trade]:
+    """Yield a trade of each order that has led to these lots, for up to `LOOKUPS_MAX` orders. Each trade is taken out
+    of `lots`, which ends with the older ones.
+    """
     order_ids = set()
     for trade in newest_first:
         side, change = change_of(trade)
@@ -85,7 +97,7 @@ class SharingWarning:
         if self._has_warned or not held:
             return
         with suppress(errors.ClientError):
-            for trade in _trades_since_flat(self._host.reader.listed_trades(), held):
+            for trade in _trades_since_flat(self._host.reader.listed_trades(), held.copy()):
                 if self._is_foreign_trade(trade, or_former=True):
                     side = side_of(trade)
                     self._warn(f"its position of {describe_lots(side, held[side])} includes somebody else's trades")
