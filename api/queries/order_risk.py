@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from api.render import objects as render
+from api.render.admin import LEVELS
 from node.exchange.codes import OPEN
 from node.exchange.commands import PlaceOrder
 from node.exchange.execution import risk
@@ -15,11 +16,11 @@ from node.exchange.types import PriceType
 
 
 def after_fill(machine: Machine, order: PlaceOrder, limit_ticks: int) -> dict[str, Any]:
-    """Return the `risk_ratio` once an order and the account's working orders are filled, and a `warning` if that is
-    critical. Both are None for a closing order. Positions keep their current value.
+    """Return the `risk_ratio` and `risk_level` once an order and the account's working orders are filled, and a
+    `warning` if that is critical. All are None for a closing order. Positions keep their current value.
     """
     if order.offset != OPEN:
-        return {"risk_ratio": None, "warning": None}
+        return {"risk_ratio": None, "risk_level": None, "warning": None}
     account, instrument = machine.accounts[order.account_id], machine.instruments[order.instrument_id]
     # A market order reserves funds at the price limit, but it trades near the best quote.
     quote_ticks = risk.effective_price(instrument, order.direction, int(PriceType.BEST), account)
@@ -33,10 +34,10 @@ def after_fill(machine: Machine, order: PlaceOrder, limit_ticks: int) -> dict[st
     if is_marketable and account.entrant is not None and instrument.contested and instrument.played is not None:
         # The fill does not move the contest's mark, so the new lots lose their distance from it at once.
         balance -= (price_ticks - instrument.mark_ticks) * order.direction * order.volume * instrument.tick_value
-    warning = None
-    if level_of(machine.risk, margin, balance) >= CRITICAL:
+    level, warning = level_of(machine.risk, margin, balance), None
+    if level >= CRITICAL:
         warning = (
             f"after this order, the risk ratio is at least {machine.risk.critical_percent}%, which is critical; "
             f"the exchange liquidates the account at {machine.risk.liquidation_percent}%"
         )
-    return {"risk_ratio": render.risk_ratio(margin, balance), "warning": warning}
+    return {"risk_ratio": render.risk_ratio(margin, balance), "risk_level": LEVELS[level], "warning": warning}

@@ -65,6 +65,8 @@ async def account(call: Call) -> Result:
     """Get one account. Its positions and newest open orders are included if the caller may view those of all users."""
     found, principal = _named(call), call.principal
     data: dict[str, Any] = {"account_info": admin_views.account_row(found, principal.may(P.VIEW_USERS))}
+    data["payment_needed"] = admin_views.payment_needed(call.context.machine, found)
+    data["in_contest"] = found.entrant is not None
     if principal.may(P.VIEW_ALL_POSITIONS):
         data |= queries_state.positions([found])
     if principal.may(P.VIEW_ALL_ORDERS):

@@ -37,6 +37,8 @@ def test_the_ticket_warns_before_a_critical_order_and_the_overview_then_names_it
     expect(at_risk).to_contain_text(f"1 account to watch{name} {account}97.3%")
     at_risk.get_by_role("link", name="Risk").click()
     expect(overview.locator("tbody tr", has_text=account).first).to_contain_text("critical0.00")
+    overview.get_by_role("link", name=account).first.click()
+    expect(overview.locator(".pairs").first).to_contain_text("Risk levelcriticalPayment needed0.00")
 
     call(admin, "POST", "/admin/users", username="officer", password=PASSWORD, roles=["RiskManager"])
     page = open_page("market", market.login("officer"))
@@ -53,6 +55,8 @@ def test_the_ticket_warns_before_a_critical_order_and_the_overview_then_names_it
     call(admin, "POST", "/admin/users", username="clerk", password=PASSWORD, roles=["Settlement"])
     page = open_page("admin/settlement", market.login("clerk"))
     expect(page.get_by_role("region", name="Largest changes").get_by_role("link")).to_have_text([account, theirs])
+    denied = {record["action"] for record in call(admin, "GET", "/admin/audit/logs?result=FAILED")["logs"]}
+    assert denied <= {"/ws subscribe"}  # no REST request; the clerk may not follow conditional orders
 
 
 def test_the_price_list_starts_with_held_contracts_and_keeps_typed_prices_across_pages(open_page, market):
@@ -92,3 +96,14 @@ def test_the_overview_stops_saying_no_problems_when_nobody_answers(open_page, ma
         page.clock.run_for(1_000)
     page.unroute_all(behavior="wait")
     expect(cluster).to_contain_text("problem")
+
+
+def test_the_csv_button_says_when_it_has_only_the_loaded_rows(open_page, market):
+    def with_more_records(route):
+        answer = route.fetch().json()
+        answer["data"] |= {"logs": answer["data"]["logs"][:1], "total": 900}
+        route.fulfill(json=answer)
+
+    page = open_page("admin/audit", market.admin(), lambda page: page.route("**/audit/logs*", with_more_records))
+    expect(page.get_by_role("button", name="CSV")).to_have_text("CSV of 1 loaded row")
+    page.unroute_all(behavior="wait")

@@ -39,7 +39,7 @@ const TEXTS = {
   allActions: ['全部操作', 'All actions'],
   actor: ['操作人', 'User'],
   // Risk and settlement
-  criticalRisk: ['危险', 'Critical'],
+  criticalRisk: ['危险及以上', 'Critical or above'],
   callOffShort: ['终止', 'Call off'],
   aboutLiquidate: [
     '撤销该账户的委托，并平掉全部持仓。已成交部分不能撤销。',
@@ -50,6 +50,10 @@ const TEXTS = {
   aboutPayment: [
     '“需追加资金”按当前价格计算，可使账户低于强平线，或结束交易所发起的强平。',
     'At the current prices, the payment needed takes an account below the liquidation level, or ends a liquidation that the exchange has started.',
+  ],
+  aboutEntrantsRisk: [
+    '比赛账户不能入金，只能平仓。其需追加资金和强平按比赛估值价计算，可能与表中按最新价计算的风险度不一致。',
+    'A contest account takes no deposit, so its owner must close lots. Its payment and liquidation follow the contest’s own prices, which can differ from the last prices behind its ratio here.',
   ],
   settlementPrices: ['结算价', 'Settlement prices'],
   heldContracts: ['用户持有的合约', 'Held by users'],

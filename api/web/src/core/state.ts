@@ -36,6 +36,9 @@ export const loads = signal(0) // how often the state above was loaded
 export const hasPermission = (...permissions: string[]): boolean =>
   permissions.some((one) => me.value?.permissions.includes(one))
 
+/** Return the path of the contests, if the user may list them. A denied request would be audited. */
+export const contestsPath = () => (hasPermission('ViewOwnAccount', 'ViewUsers') ? '/api/contests' : undefined)
+
 export function selectAccount(account_id: string): void {
   selectedId.value = account_id
   localStorage.setItem('account', account_id)

@@ -205,6 +205,7 @@ export const TEXTS = {
   fee: ['手续费', 'Fees'],
   availableAfter: ['下单后可用', 'Available after order'],
   ratioAfter: ['成交后风险度', 'Margin ratio after fill'],
+  liquidatedAfter: ['成交后将立即被强平，请减少手数。', 'That starts a liquidation at once. Order fewer lots.'],
   criticalAfter: [
     '风险度将达到危险级别，价格小幅波动即可能被强平。',
     'That is critical: a small price move can force a liquidation.',
@@ -263,6 +264,7 @@ export const TEXTS = {
   conditionalOrder: ['条件单', 'Conditional order'],
   dismiss: ['关闭', 'Dismiss'],
   noMatch: ['没有匹配的合约', 'No matching instrument'],
+  csvOfLoaded: ['CSV（已载入的 {0} 行）', 'CSV of {0:loaded row}'],
   filterShown: ['筛选已载入的行', 'Filter these rows'],
   settledPositions: ['结算持仓', 'Positions at settlement'],
   settlementPrice: ['结算价', 'Settlement price'],

@@ -166,12 +166,18 @@ export function dryRun(account_id: string, { stop_loss: _, take_profit: __, ...o
   return call<DryRun>('POST', '/api/order/submit?dry_run=true', { account_id, ...order })
 }
 
+/** Explain a dry run's warning in the user's language, or return an empty string if it has none. */
+export function warningOf({ warning, risk_level }: DryRun): string {
+  if (!warning) return ''
+  return t(risk_level === 'liquidation' ? 'liquidatedAfter' : 'criticalAfter')
+}
+
 /** Return a warning if an order would take the account to the critical risk level, or else an empty string. */
 async function riskWarning(account_id: string, order: Terms): Promise<string> {
   if (order.offset !== 'OPEN') return ''
   const answer = dryRun(account_id, order).catch(() => undefined) // the order itself reports any error
   const run = await Promise.race([answer, pause(DRY_RUN_WAIT_MS).then(() => undefined)])
-  return run?.warning ? `${t('ratioAfter')}: ${percent(run.risk_ratio)}\n${t('criticalAfter')}` : ''
+  return run?.warning ? `${t('ratioAfter')}: ${percent(run.risk_ratio)}\n${warningOf(run)}` : ''
 }
 
 /** Send the ticket's orders in sequence. It stops at one that is rejected or cancelled, so a failed close never opens a position. */

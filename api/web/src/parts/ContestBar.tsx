@@ -5,7 +5,7 @@ import type { Account, Contest } from '../core/api'
 import { useQuery } from '../core/queries'
 import { href } from '../core/route'
 import { call, userId } from '../core/session'
-import { account, accounts, selectAccount } from '../core/state'
+import { account, accounts, contestsPath, selectAccount } from '../core/state'
 import { t, type Word } from '../core/words'
 
 const EVERY_MS = 3_000
@@ -19,7 +19,7 @@ export const accountTitle = (id: string | undefined): string | undefined =>
 
 export function ContestBar() {
   const own = ownContests.value ?? []
-  const { data, refetch } = useQuery<{ contests: Contest[] }>('/api/contests', own.length ? EVERY_MS : 0)
+  const { data, refetch } = useQuery<{ contests: Contest[] }>(contestsPath(), own.length ? EVERY_MS : 0)
   useEffect(() => {
     if (data) ownContests.value = data.contests.filter((one) => one.account_id)
   }, [data])

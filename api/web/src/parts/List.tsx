@@ -77,7 +77,8 @@ export function List<T>({
       {t(label)}
     </button>
   )
-  const filterHint = total !== undefined && rows && total > rows.length ? 'filterShown' : 'filter'
+  const isPartial = total !== undefined && rows && total > rows.length
+  const filterHint = isPartial ? 'filterShown' : 'filter'
   const numeric = new Set(columns.filter((column) => shown.some((row) => typeof column.of(row) === 'number')))
   const table = () =>
     saveCsv([columns.map(heading), ...shown.map((row) => columns.map((column) => column.of(row)))], name)
@@ -100,7 +101,7 @@ export function List<T>({
           </span>
           {exportable && (
             <button type="button" class="quiet" onClick={table} disabled={!shown.length}>
-              CSV
+              {isPartial ? t('csvOfLoaded', shown.length) : 'CSV'}
             </button>
           )}
         </div>

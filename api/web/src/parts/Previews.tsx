@@ -66,12 +66,12 @@ function Effects({
             title: 'margin',
             of: (o) => o.margin,
             show: (o) => `${money(o.margin_before)} → ${money(o.margin)}`,
-            rank: 2,
+            rank: prices ? 3 : 2,
           },
           { title: 'riskRatio', of: (o) => o.risk_ratio, show: (o) => percent(o.risk_ratio), rank: 2 },
           {
             title: 'riskLevel',
-            of: (o) => `${t(o.risk_level_before as Word)} → ${t(o.risk_level as Word)}`,
+            of: (o) => [...new Set([o.risk_level_before, o.risk_level])].map((one) => t(one as Word)).join(' → '),
             tone: (o) => (o.risk_level === 'liquidation' ? 'wrong' : ''),
           },
         ]}

@@ -25,6 +25,7 @@ import {
   send,
   throughTicks,
   volume,
+  warningOf,
 } from '../core/ticket'
 import { describeOrder, type Direction, type Terms } from '../core/trading'
 import { orderSide, t } from '../core/words'
@@ -47,7 +48,7 @@ interface Cost {
   available?: number
   most?: number
   ratio?: number | null
-  isCritical?: boolean
+  warning?: string
   reason?: string
 }
 
@@ -64,7 +65,7 @@ async function costOf(account_id: string, planned: Terms[]): Promise<Cost> {
         most: run.max_volume,
       })
       // After a close, the dry run of the opening part would still count the closed lots.
-      if (planned.length === 1) Object.assign(cost, { ratio: run.risk_ratio, isCritical: !!run.warning })
+      if (planned.length === 1) Object.assign(cost, { ratio: run.risk_ratio, warning: warningOf(run) })
     }
     return cost
   } catch (error) {
@@ -297,7 +298,7 @@ export function Ticket({ instrument }: { instrument: Instrument }) {
           </>
         ) : null}
         {!!cost.ratio && row('ratioAfter', percent(cost.ratio))}
-        {cost.isCritical && <dd class="wide wrong">{t('criticalAfter')}</dd>}
+        {cost.warning && <dd class="wide wrong">{cost.warning}</dd>}
         {cost.reason && cost.reason !== lastResult.value.text && <dd class="wide wrong">{cost.reason}</dd>}
       </dl>
     </form>

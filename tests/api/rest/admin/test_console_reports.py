@@ -43,7 +43,9 @@ async def test_the_payment_needed_ends_a_liquidation_and_one_fen_less_does_not(n
         assert await liquidated(node) == [office.thin]
         payment = (await risk_of(office, office.thin))["payment_needed"]
         (listed,) = (await data(office.get("/api/data/statistics/risk")))["high_risk_accounts"]
-        assert listed["payment_needed"] == payment
+        detail = await data(office.get(f"/admin/accounts/{office.thin}"))
+        assert listed["payment_needed"] == detail["payment_needed"] == payment
+        assert not detail["in_contest"]
         if payment > FEN:
             await adjust(office, payment - FEN)
         assert await liquidated(node) == [office.thin]
@@ -67,6 +69,7 @@ async def test_only_those_who_may_see_users_get_names(node):
         {"id": root, "user_id": root, "username": "root", "name": "root"},
     ]
     await ask(node, officer, "GET", path, 403)
+    assert (await ask(node, officer, "GET", f"/admin/accounts/{ada['account_id']}"))["in_contest"]
 
 
 @pytest.mark.integration

@@ -50,14 +50,15 @@ async def test_working_orders_count_and_a_closing_order_has_no_ratio(node):
         assert (closing["risk_ratio"], closing["warning"]) == (None, None)
 
 
-@pytest.mark.parametrize(("direction", "price"), [("BUY", 72_500), ("SELL", 67_500)])
-async def test_an_entrants_ratio_counts_the_spread_that_the_fill_loses(node, direction, price):
+@pytest.mark.parametrize(("direction", "price", "level"), [("BUY", 72_500, "high"), ("SELL", 66_900, "liquidation")])
+async def test_an_entrants_ratio_counts_the_spread_that_the_fill_loses(node, direction, price, level):
     root, _ = await node.add_trader("root", role=Role.ADMIN)
     *_, chen = await open_cup(node, root)
-    await node.apply(PlaySnapshot(COPPER, 1, [(6_750, 5)], [(7_250, 5)], [(7_000, 1, 1)]))
+    await node.apply(PlaySnapshot(COPPER, 1, [(6_690, 5)], [(7_250, 5)], [(7_000, 1, 1)]))
     terms = order(chen["account_id"], direction=direction, volume=2, price=price)
     async with client(node, chen["user_id"]) as http:
         run = await data(http.post(DRY_RUN, json=terms))
-        assert (await data(http.post("/api/order/submit", json=terms)))["status"] == "Filled"
-    account = node.machine.accounts[chen["account_id"]]
-    assert float(run["risk_ratio"]) == pytest.approx(account.margin / account.marked_balance(), abs=1e-4)
+        assert (await data(http.post("/api/order/submit", json=terms)))["average_price"] == price
+    assert (run["risk_level"], bool(run["warning"])) == (level, level == "liquidation")
+    loss = 2 * 5 * abs(price - 70_000)
+    assert float(run["risk_ratio"]) == pytest.approx(70_000 / (100_000 - float(run["commission"]) - loss), abs=1e-4)

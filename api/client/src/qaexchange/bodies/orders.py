@@ -116,4 +116,5 @@ class DryRun(msgspec.Struct):
     max_volume: int = 0  # the most lots that this order could have; a rejection has it in `details`
     # The account's risk ratio once this order and its working orders are filled; null for a closing order.
     risk_ratio: Decimal | None = None
+    risk_level: str | None = None  # of that ratio; at `liquidation`, the exchange would close lots at once
     warning: str | None = None  # set if that ratio is critical

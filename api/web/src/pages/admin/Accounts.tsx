@@ -75,6 +75,8 @@ function One({ id }: { id: string }) {
     positions?: Position[]
     orders?: Order[]
     orders_total?: number
+    payment_needed: number | null
+    in_contest: boolean
   }>(`/admin/accounts/${id}`, 3_000)
   if (!data)
     return (
@@ -84,6 +86,7 @@ function One({ id }: { id: string }) {
     )
   const one = data.account_info
   const frozen = one.status === 'frozen'
+  const riskTone = one.liquidating ? 'wrong' : one.risk_level
   const send =
     (method: string, path: string, more: object = {}) =>
     async (values: Values) => {
@@ -123,6 +126,8 @@ function One({ id }: { id: string }) {
           ],
           ['status', statusOf(one), frozen ? 'wrong' : ''],
           ['reason', one.freeze_reason],
+          ['riskLevel', t(one.liquidating ? 'liquidating' : (one.risk_level as Word)), riskTone],
+          ['paymentNeeded', money(data.payment_needed), data.payment_needed ? 'wrong' : ''],
           ['balance', money(one.balance)],
           ['available', money(one.available)],
           ['margin', money(one.margin)],
@@ -145,12 +150,16 @@ function One({ id }: { id: string }) {
       {view === 'statements' && <AccountStatements id={id} owner={ownerOf(one)} />}
       {view === 'manage' && (
         <div class="panels">
-          <Panel title="deposit">
-            <Form action="deposit" send={funds('/admin/deposit')} fields={[...moves]} />
-          </Panel>
-          <Panel title="withdraw">
-            <Form action="withdraw" send={withdraw} fields={[...moves]} />
-          </Panel>
+          {!data.in_contest && (
+            <>
+              <Panel title="deposit">
+                <Form action="deposit" send={funds('/admin/deposit')} fields={[...moves]} />
+              </Panel>
+              <Panel title="withdraw">
+                <Form action="withdraw" send={withdraw} fields={[...moves]} />
+              </Panel>
+            </>
+          )}
           {frozen ? (
             <Panel title="unfreeze">
               <Form

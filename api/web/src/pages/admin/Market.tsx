@@ -4,6 +4,7 @@ import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, price } from '../../core/format'
 import { filter, route } from '../../core/route'
 import { instruments, loadAllInstruments } from '../../core/instruments'
+import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
 import { Page, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -18,6 +19,7 @@ const ACCOUNT = personColumn<Order>('account', (o) => o.account_id)
 
 export default function Market() {
   const id = route.value.query.get('instrument') ?? ''
+  const seesTrades = hasPermission('ViewAllTrades')
   const only = id && `&instrument_id=${id}`
   const {
     data: orders,
@@ -25,7 +27,7 @@ export default function Market() {
     refetch,
   } = useQuery<{ orders: Order[]; total: number }>(`/admin/market/orders?page_size=100${only}`)
   const { data: trades, refetch: refetchTrades } = useQuery<{ trades: WholeTrade[]; total: number }>(
-    `/admin/market/trades?page_size=100${only}`,
+    seesTrades ? `/admin/market/trades?page_size=100${only}` : undefined,
   )
   const { data: book, refetch: refetchBook } = useQuery<OrderQueues>(id && `/admin/market/orderbook/${id}?depth=5`)
   useChannel(
@@ -88,25 +90,27 @@ export default function Market() {
           id={(one) => one.order_id}
         />
       </Panel>
-      <Panel title="trades" wide>
-        <List
-          name="trades"
-          pageSize={PAGE_SIZE}
-          rows={trades?.trades}
-          total={trades?.total ?? 0}
-          id={(one) => one.trade_id + one.instrument_id}
-          columns={[
-            { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment') },
-            { title: 'instrument', of: (o) => o.instrument_id },
-            { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
-            { title: 'volume', of: (o) => o.volume },
-            personColumn<WholeTrade>('buyer', (o) => o.buy_account_id),
-            personColumn<WholeTrade>('seller', (o) => o.sell_account_id),
-            { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
-          ]}
-          actions={(o) => (o.busted ? t('busted') : <BustLink trade={o} />)}
-        />
-      </Panel>
+      {seesTrades && (
+        <Panel title="trades" wide>
+          <List
+            name="trades"
+            pageSize={PAGE_SIZE}
+            rows={trades?.trades}
+            total={trades?.total ?? 0}
+            id={(one) => one.trade_id + one.instrument_id}
+            columns={[
+              { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment') },
+              { title: 'instrument', of: (o) => o.instrument_id },
+              { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
+              { title: 'volume', of: (o) => o.volume },
+              personColumn<WholeTrade>('buyer', (o) => o.buy_account_id),
+              personColumn<WholeTrade>('seller', (o) => o.sell_account_id),
+              { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
+            ]}
+            actions={(o) => (o.busted ? t('busted') : <BustLink trade={o} />)}
+          />
+        </Panel>
+      )}
     </Page>
   )
 }

@@ -5,6 +5,7 @@ import { formatTime, money, percent, trend, signed } from '../../core/format'
 import { remarkText } from '../../core/remarks'
 import { filter, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
+import { contestsPath } from '../../core/state'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
@@ -40,7 +41,7 @@ const callOffLink = ({ liquidating, account_id }: RiskRow) =>
 export default function Risk() {
   const level = route.value.query.get('level') ?? ''
   const contest = route.value.query.get('contest') ?? ''
-  const contests = useQuery<{ contests: Contest[] }>('/api/contests').data?.contests ?? []
+  const contests = useQuery<{ contests: Contest[] }>(contestsPath()).data?.contests ?? []
   const { data: accounts, error } = useQuery<{ accounts: RiskRow[]; total: number }>(
     `/admin/risk/accounts?page_size=200&riskiest_first=true&contest_id=${encodeURIComponent(contest)}${level && `&risk_level=${level}`}`,
     EVERY_MS,
@@ -133,8 +134,15 @@ export default function Risk() {
             show: (o) => money(o.payment_needed),
             tone: (o) => (o.payment_needed ? 'wrong' : 'dim'),
           },
+          {
+            title: 'available',
+            of: (o) => o.available,
+            show: (o) => money(o.available),
+            tone: (o) => (o.available < 0 ? 'wrong' : ''),
+            rank: 2,
+          },
           { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance), rank: 2 },
-          { title: 'margin', of: (o) => o.margin_used, show: (o) => money(o.margin_used), rank: 2 },
+          { title: 'margin', of: (o) => o.margin_used, show: (o) => money(o.margin_used), rank: 3 },
           {
             title: 'positionProfit',
             of: (o) => o.unrealized_pnl,
@@ -144,7 +152,9 @@ export default function Risk() {
           },
         ]}
       />
-      <p class="dim">{t('aboutPayment')}</p>
+      <p class="dim">
+        {t('aboutPayment')} {accounts?.accounts.some((one) => one.contest_id) && t('aboutEntrantsRisk')}
+      </p>
       <Panel title="alerts" wide>
         <List
           name="alerts"

@@ -46,7 +46,10 @@ export default function Settlement() {
   const [typed, setTyped] = useState<Record<string, string>>({}) // prices that are typed but not saved, by instrument
   const type = (instrument_id: string, text: string) => setTyped((all) => ({ ...all, [instrument_id]: text }))
   const trading_day = now?.trading_day
-  useLayoutEffect(() => setTyped({}), [trading_day]) // they were meant for the day that has been settled
+  useLayoutEffect(() => {
+    setTyped({}) // they were meant for the day that has been settled
+    setMessage('')
+  }, [trading_day])
   const remove = (instrument_id: string) =>
     call('POST', '/admin/settlement/remove-price', { instrument_id, trading_day }).then(
       () => refetch(),

@@ -4,13 +4,13 @@ import { hasEnded } from '../../core/products'
 import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { call } from '../../core/session'
-import { instruments } from '../../core/state'
+import { contestsPath, instruments } from '../../core/state'
 import { t } from '../../core/words'
 import { instrumentsOf } from './Contest'
 
 /** Poll the contests that are open or paused. */
 export function useRunningContests(): { running: Contest[]; reload: () => void } {
-  const { data, refetch } = useQuery<{ contests: Contest[] }>('/api/contests', 3_000)
+  const { data, refetch } = useQuery<{ contests: Contest[] }>(contestsPath(), 3_000)
   const running = (data?.contests ?? []).filter(({ status }) => status === 'open' || status === 'paused')
   return { running, reload: refetch }
 }

@@ -50,6 +50,8 @@ class AccountDetail(msgspec.Struct):
     positions: list[Position] = []
     orders: list[Order] = []
     orders_total: int = 0  # the number of its live orders, of which `orders` has the newest
+    payment_needed: Decimal | None = None  # as in /admin/risk/accounts
+    in_contest: bool = False  # it was opened for a contest, so it takes no deposit or withdrawal
 
 
 class InstrumentRow(Instrument, kw_only=True):
