@@ -130,6 +130,7 @@ class Round:
 
     async def end_4401(self):
         self.node.clock.offset_ns += 3_700 * 10**9
+        self.session._timer.cancel()  # the next line stands in for its last beat
         self.session._beat()
 
     async def end_4401_after_the_last_replies(self):
@@ -224,10 +225,13 @@ async def play(round_, program, ending, frames):
         await tell(program, await round_.plan(frames))
         await until(lambda: held)
         await getattr(round_, ending)()
-        await tell(program, round_.later_frames)
+        if round_.later_frames:
+            await tell(program, round_.later_frames)
         if round_.commits_first:
             release()
         await until(lambda: round_.connection.closing)
+        if not round_.later_frames:  # only now, or a program that has all its replies would close before the node
+            await tell(program, [])
         if rng.random() < 0.5:  # otherwise the client's repeats overtake the first copies
             release()
         report = await hear(program)
