@@ -492,6 +492,15 @@ def test_an_errors_text_says_if_the_order_may_have_run(is_first_lost):
     assert ("may have been executed" in str(failed.value)) == is_first_lost
 
 
+@pytest.mark.parametrize("outcome", ["not_executed", "unknown"])
+def test_a_limit_on_a_requests_second_step_does_not_deny_its_first(outcome):
+    harness = FlowHarness(timeout_s=1)
+    harness.start(harness.calls.open_account("second", init_cash=500))
+    with pytest.raises(errors.ClientError) as failed:
+        harness.give(failure(429, 3010, outcome=outcome, retry_after_ms=5_000))
+    assert failed.value.may_have_run == (outcome == "unknown")
+
+
 def test_a_failed_part_of_a_long_list_of_cancels_keeps_the_earlier_results():
     harness = FlowHarness()
     harness.start(harness.calls.cancel_many("ACC_00000001", [f"O{number}" for number in range(1001)]))
