@@ -254,7 +254,8 @@ def _node_list(table: Mapping[str, Any], key: str, names: Sequence[str]) -> tupl
     listed = value if isinstance(value, list) else [value]
     allowed = (*ROLES, *names)
     if not listed or any(node not in allowed for node in listed):
-        raise _Wrong(f"{key} = {value!r}: use one of {', '.join(allowed)}, or a list of them", key)
+        choices = f"use one of {', '.join(allowed)}, or a list of them"
+        raise _Wrong(f"{key} = {value!r}: {choices}; the cluster has nodes = {len(names)}", key)
     return tuple(listed)
 
 

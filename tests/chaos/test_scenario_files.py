@@ -92,7 +92,7 @@ def load(tmp_path, monkeypatch):
         (PAUSE + "[raft]\nelection_min_ms = 5000", "line 8: raft.election_max_ms = "),
         (PAUSE + 'overlap = "yes"', "line 8: overlap = 'yes': use true or false"),
         (PAUSE + "ms = 5", "line 8: pause has no ms; ms is only for delay, slow-disk"),
-        (PAUSE + "node = []", "line 8: node = []: use one of"),
+        (PAUSE + "node = []", "n3, or a list of them; the cluster has nodes = 3"),
         (PAUSE + 'node = [["n1"]]', "line 8: node = [['n1']]: use one of"),
         (PAUSE + 'node = ["n1", "n1"]', "line 8: pause names n1 twice"),
         (KILL + 'fault = "isolate"\nnode = ["n1", "n2", "n3"]', "line 8: isolate names 3 nodes; with nodes = 3, it"),
