@@ -109,6 +109,7 @@ class LogShipper:
             await self._look(config)
         except (BackupError, SecretsError, ConsensusError) as error:
             self._count_failure()
+            self.lag.note_failure(self._replica.time_ns())
             if str(error) != self._problem:
                 log.error("the Raft log was not shipped to the backup store", extra=fields(why=error))  # noqa: TRY400 (not a bug)
             self._problem = str(error)

@@ -18,6 +18,7 @@ class ShippingLag:
         self._now_s = now_s
         self._polls: deque[tuple[int, float]] = deque(maxlen=POLLS_KEPT)  # (applied index, time), not yet in the store
         self._has_begun = False
+        self._has_caught_up = False  # the store has had every entry from before this node's start
         self._stored_index: int | None = None  # None: this node knows no backup that the log could follow
         self._complete_at_s = 0.0  # the store has every entry that was applied by this time
         self.shipped_ns: int | None = None  # the time of the last shipped entry
@@ -37,6 +38,13 @@ class ShippingLag:
         while self._polls and self._polls[0][0] <= stored_index:
             _, polled_at_s = self._polls.popleft()
             self._complete_at_s = max(self._complete_at_s, polled_at_s)
+            self._has_caught_up = True
+
+    def note_failure(self, now_ns: int) -> None:
+        """If entries from before this node's start still wait, count from the last shipped entry instead."""
+        if not self._has_caught_up and self.shipped_ns is not None:
+            shipped_at_s = self._now_s() - (now_ns - self.shipped_ns) / 1e9
+            self._complete_at_s = min(self._complete_at_s, shipped_at_s)
 
     def reset(self) -> None:
         self._has_begun = True

@@ -2,6 +2,7 @@
 
 import random
 import re
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -10,6 +11,7 @@ from api.limits.defaults import METRICS_S
 from node.backup.shipping_lag import ShippingLag
 from node.console.backups_line import backups_line
 from node.observability.cluster_status import StatusPoller
+from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.node.backup.running import running_exchange
 from tests.node.backup.test_store_watch import refuse
 
@@ -54,7 +56,7 @@ async def test_a_store_that_takes_no_log_is_reported_only_once_entries_wait(tmp_
             async with StatusPoller(exchange.config, timeout_s=30) as poller:
                 return backups_line((await poller.look()).views)
 
-        assert await status_line() == "newest backup: none known; last shipped log entry: none known"
+        assert await status_line() == "newest backup: none seen yet; last shipped log entry: none seen yet"
         await exchange.back_up()
         await exchange.trade(1)
         await exchange.poll_until(lambda: shipper.lag.seconds() == 0)
@@ -90,3 +92,23 @@ def test_a_store_that_hangs_from_the_start_is_noticed_once_entries_wait():
     lag.reset()  # the store has answered, and has no backup
     lag.begin_poll()
     assert lag.seconds() is None
+
+
+@pytest.mark.parametrize(("stored", "expected_s"), [(5, 100), (7, 0)])
+def test_a_restart_does_not_shorten_the_wait_while_shipping_fails(stored, expected_s):
+    applied = 7
+    lag = ShippingLag(lambda: applied, lambda: 1_000)
+    lag.begin_poll()
+    lag.observe(stored, shipped_ns=900 * 10**9)
+    applied += 1
+    lag.note_failure(1_000 * 10**9)
+    assert lag.seconds() == expected_s
+
+
+def test_status_keeps_the_times_of_different_stores_apart():
+    new = ScheduledBackups(store="new", newest_ns=60 * 10**9, shipped_ns=120 * 10**9)
+    old = ScheduledBackups(store="old", newest_ns=60 * 10**9, second_hand=True, shipped_ns=180 * 10**9)
+    views = [SimpleNamespace(node=node, backups=backups) for node, backups in (("n1", new), ("n2", new), ("n3", old))]
+    first, second = backups_line(views).replace("1970-01-01 ", "").replace(":00+08:00", "").splitlines()
+    assert first == "in the store of n1, n2: newest backup: 08:01; last shipped log entry: 08:02"
+    assert second == "in the store of n3: newest backup: none seen yet; last shipped log entry: 08:03"
