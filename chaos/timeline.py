@@ -139,6 +139,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
     _slice(made, answered, latencies, counts)
     _silences(made, answered, load_end_s)
     _add_outages(made.blows, meter)
+    _add_new_leaders(made)
     return made
 
 
@@ -202,6 +203,24 @@ def _add_outage(span: FaultSpan, others: Sequence[FaultSpan], meter: OutageMeter
     overlapping = dict.fromkeys(other.name for other in others if other.from_s < span.to_s and not other.failure)
     if overlapping:
         span.outage_text += f" (overlaps {', '.join(overlapping)})"
+
+
+def _add_new_leaders(made: Timeline) -> None:
+    """Say when a node took over during an outage, which tells a slow election from slow clients."""
+    leaders: dict[int, tuple[float, str]] = {}  # by term: when it was first seen, and its name
+    for node, roles in made.nodes.items():
+        for role in roles:
+            if role.role == "leader":
+                leaders.setdefault(role.term, (role.from_s, node))
+    changes = sorted(leaders.values())
+    for span in made.blows:
+        if span.outage is None:
+            continue
+        end_s = span.outage.at_s + span.outage.seconds + span.outage.without_majority_s
+        count = bisect_right(changes, end_s, key=lambda change: change[0])
+        if count and changes[count - 1][0] > span.outage.at_s:
+            at_s, node = changes[count - 1]
+            span.outage_text += f"; {node} led from second {at_s:.1f}"
 
 
 def _healthy(made: Timeline) -> bool:

@@ -84,7 +84,7 @@ class RoundTrip:
             while True:
                 shortest_s = min((way.late_s[0] for way in ways if way.late_s is not None), default=0.0)
                 if round(shortest_s, 6) >= round(self.round_trip_s / 2, 6):
-                    return f"data takes at least {1000 * shortest_s:.0f} ms each way"
+                    return f"the round trip takes at least {2000 * shortest_s:.0f} ms"
                 await trio.sleep(0.02)
         raise NotInjected(f"no data of {', '.join(self.nodes)} was delayed within {EVIDENCE_TIMEOUT_S:g} s")
 

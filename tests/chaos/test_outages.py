@@ -17,7 +17,7 @@ from chaos.checkers.availability import Availability
 from chaos.checkers.connections import Connections
 from chaos.checkers.fix_reports import FixReports
 from chaos.directory import Run
-from chaos.history import Done, Fault, History, Invoke, LoadEnded, Majority, OutageLimit, Pushed
+from chaos.history import Done, Fault, History, Invoke, LoadEnded, Majority, OutageLimit, Pushed, Seen
 from chaos.junit import junit
 from chaos.outages import OutageMeter
 from chaos.privileges import NEEDS_ROOT
@@ -88,6 +88,8 @@ def test_each_fault_has_its_own_outage_or_a_reason():
         *fault("kill-all", 4, 20.5, 24.5),
         Majority(20.5, False),
         Majority(24.5, True),
+        Seen(1, "n1", "leader", 1),
+        Seen(26, "n2", "leader", 2),
         *fault("reset", 5, 28.5, 28.6),
         *fault("drop-reply", 6, 40.5, 40.6, "(program)"),
         *fault("hang-disk", 7, 45.5, None),
@@ -98,7 +100,7 @@ def test_each_fault_has_its_own_outage_or_a_reason():
         ("delay", 15.5, "4.00 s (overlaps isolate)"),
         ("isolate", 12.5, "4.00 s (overlaps delay, isolate)"),
         ("isolate", 13.5, "4.00 s (overlaps delay, isolate)"),
-        ("kill-all", 24.5, "3.00 s, not counting 4.00 s without a majority"),
+        ("kill-all", 24.5, "3.00 s, not counting 4.00 s without a majority; n2 led from second 26.0"),
         ("reset", 28.6, "2.00 s"),
         ("drop-reply", 40.6, "none, because it hits only the program"),
         ("hang-disk", None, "not measured, because the run ended before the cluster had recovered"),
