@@ -19,10 +19,11 @@ def _leads_the_foreground() -> bool:
     """Return True if a shell has given the terminal to this process. A script only shares its own with its commands."""
     if sys.platform == "win32":  # a console does not show the difference
         return False
-    try:
-        return os.tcgetpgrp(sys.stdin.fileno()) == os.getpid()
-    except OSError:  # the terminal belongs to another session
-        return False
+    else:
+        try:
+            return os.tcgetpgrp(sys.stdin.fileno()) == os.getpid()
+        except OSError:  # the terminal belongs to another session
+            return False
 
 
 def confirm(question: str, yes: bool) -> None:

@@ -14,35 +14,40 @@ def match_directory(path: Path) -> None:
     give_to(path.parent.stat(), path)
 
 
-def give_to(owner: os.stat_result, path: Path) -> None:
-    """If this process and `path` belong to root, give `path` and its contents to the user and group in `owner`."""
-    if sys.platform == "win32" or os.geteuid() != 0 or path.lstat().st_uid != 0 or owner.st_uid == 0:
-        return
-    with suppress(PermissionError):  # a file system without owners, or a container without that right
-        # Follow no link, and give each directory away after its contents, so that its owner cannot swap them meanwhile.
-        for _, directories, files, parent in os.fwalk(path, topdown=False):
-            for name in (*directories, *files):
-                os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
-        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+if sys.platform == "win32":
 
+    def give_to(owner: os.stat_result, path: Path) -> None:
+        """Do nothing: files inherit their directory's access rights."""
 
-def access_advice(path: Path, directory: Path | None) -> str:
-    """Say how this user gets access to a private file. `directory` holds it, and nothing but the node's own files."""
-    if sys.platform == "win32":
+    def access_advice(path: Path, directory: Path | None) -> str:
         return "give your account access to it"
-    with suppress(OSError):
-        if path.stat().st_uid == os.geteuid():
-            return f"run `chmod 600 {shlex.quote(str(path))}`"
-    user = user_name(os.geteuid())
-    command = ["chown", user, str(path)] if directory is None else ["chown", "-R", user, str(directory)]
-    return f"if the node runs as {user}, run `{shlex.join(command)}` as root"
 
-
-def user_name(user: int) -> str:
-    """Return the name of a user id, or else the number. Needs Unix."""
+else:
     import pwd
 
-    try:
-        return pwd.getpwuid(user).pw_name
-    except KeyError:
-        return str(user)
+    def give_to(owner: os.stat_result, path: Path) -> None:
+        """If this process and `path` belong to root, give `path` and its contents to the user and group in `owner`."""
+        if os.geteuid() != 0 or path.lstat().st_uid != 0 or owner.st_uid == 0:
+            return
+        with suppress(PermissionError):  # a file system without owners, or a container without that right
+            # Follow no link, and give each directory away after its contents, so that its owner cannot swap them.
+            for _, directories, files, parent in os.fwalk(path, topdown=False):
+                for name in (*directories, *files):
+                    os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
+            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+
+    def access_advice(path: Path, directory: Path | None) -> str:
+        """Say how this user gets access to a private file. `directory` holds it, and only the node's files."""
+        with suppress(OSError):
+            if path.stat().st_uid == os.geteuid():
+                return f"run `chmod 600 {shlex.quote(str(path))}`"
+        user = user_name(os.geteuid())
+        command = ["chown", user, str(path)] if directory is None else ["chown", "-R", user, str(directory)]
+        return f"if the node runs as {user}, run `{shlex.join(command)}` as root"
+
+    def user_name(user: int) -> str:
+        """Return the name of a user id, or else the number."""
+        try:
+            return pwd.getpwuid(user).pw_name
+        except KeyError:
+            return str(user)
