@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from typing import Final
 
+from api.monitoring.problems import report
 from node.exchange.contracts.listing import ENDED
 from node.exchange.levels.wording import decimal
 from node.exchange.machine import Machine
 from node.exchange.types import MONEY_SCALE
 from node.terms.margin_coverage import thin_margin
+from qaexchange.bodies.admin.cluster import Problem
 
 MARGINS_EVERY_S: Final = 10.0  # the route is public, and the check reads every instrument
 NAMED_MAX: Final = 3
@@ -28,6 +31,10 @@ class RiskWarnings:
         """Return the current risk warnings for administrators as one text, or "" if there are none."""
         warnings = [self.debts(), self.thin_margins()]
         return "; ".join(filter(None, warnings))
+
+    def problems(self) -> Iterator[Problem]:
+        yield from report("debts", self.debts())
+        yield from report("thin_margins", self.thin_margins())
 
     def debts(self) -> str:
         short = self._machine.fund.short

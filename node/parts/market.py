@@ -114,8 +114,7 @@ class MarketPart:
         yield from report("settlement_overdue", self.settlement.warning())
         yield from report("stops_waiting", self.long_pauses.warning())
         yield from report("calendar_ends", self.rollover.calendar_warning())
-        yield from report("debts", self._risks.debts())
-        yield from report("thin_margins", self._risks.thin_margins())
+        yield from self._risks.problems()
         if self.live.is_silent():
             text = "the live feed is lost, so its quotes are withdrawn; see docs/alerts.md#exchangelivepricessilent"
             yield from report("feed_lost", text)

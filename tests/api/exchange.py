@@ -26,6 +26,8 @@ from api.http.tls import Handshakes, Pem
 from api.identity.seals import Seals
 from api.identity.tokens import TokenKeys, Tokens
 from api.mail import Mailer
+from api.ports import Unmonitored
+from api.queries.risk_warnings import RiskWarnings
 from api.server import serve_api
 from api.settings import ApiSettings, FundingSettings, MailSettings
 from api.sockets.cork import CORK
@@ -110,6 +112,16 @@ INDEX_FUTURE = copper(
     limit_down_rate=100_000_000,
     volume_max=20,
 )
+
+
+class RiskHealth(Unmonitored):
+    """Reports the problems that need no other part of a node."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._risks = RiskWarnings(machine)
+
+    def problems(self, status):
+        return list(self._risks.problems()) if status.can_commit else []
 
 
 class Applied:
@@ -293,6 +305,7 @@ class Exchange:
             clock=clock,
             tls=Handshakes(self._tls, self._shown) if self._tls is not None else None,
             ask_members=ask_members,
+            health=RiskHealth(applied.machine),
             disk=lambda: disk.now,
             player=player,
             live=LivePrices(replica, applied.machine, clock),
