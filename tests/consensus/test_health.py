@@ -10,6 +10,7 @@ import pytest
 from api.monitoring.health import quorum_in_words
 from chaos.sim.clock import virtual_time
 from consensus.errors import ChangeRefused, ConsensusError, OutcomeUnknown, Overloaded
+from consensus.failing_writes import FailingWrites
 from consensus.health import RECOVERY_S
 from consensus.ports import STALLED_S, RemoveMember
 from tests.consensus.manual_cluster import Simulation
@@ -251,6 +252,7 @@ def test_backpressure_is_a_stall_only_if_no_write_gets_through(cluster):
 
 @pytest.mark.parametrize("sync_s", [1.6, 2.0])
 def test_a_leader_whose_writes_all_time_out_is_stalled_until_its_disks_recover(cluster, sync_s):
+    cluster.leader.core.health._writes = FailingWrites(1.5)  # as on a node, probes have the writes' timeout
     cluster.set_all(sync_s)
     cluster.retry(5.0)
     assert cluster.retry(8.0) == {False} and cluster.acknowledged() == 0
