@@ -23,7 +23,6 @@ if sys.platform == "win32":
         return "give your account access to it"
 
 else:
-    import pwd
 
     def give_to(owner: os.stat_result, path: Path) -> None:
         """If this process and `path` belong to root, give `path` and its contents to the user and group in `owner`."""
@@ -47,6 +46,8 @@ else:
 
     def user_name(user: int) -> str:
         """Return the name of a user id, or else the number."""
+        import pwd  # backtests import this module, and need no module of Unix
+
         try:
             return pwd.getpwuid(user).pw_name
         except KeyError:
