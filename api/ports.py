@@ -405,7 +405,7 @@ class MemberRules:
 
 
 class HealthPort(Protocol):
-    """What a node knows about its own health."""
+    """The interface through which the API reads the node's health."""
 
     def problems(self, status: ReplicaStatus) -> list[Problem]:
         """Return the node's current problems, the most severe first."""

@@ -1,4 +1,4 @@
-"""What do `up`, SQL, the commands and compiling cost, beside a release?
+"""Compares the costs of `up`, SQL, the commands and compiling with those of a release.
 
     python -m benchmarks.everyday [--only up commands sql compile] [--rounds N] [--release RELEASE] [--json]
 

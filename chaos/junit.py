@@ -43,11 +43,18 @@ def junit(runs: Sequence[RunView]) -> bytes:
 def _of_exchange(one: RunView) -> Iterator[_Case]:
     run, verdict = one.run, one.verdict
     is_invalid = bool(run.broken) or verdict is None or not verdict.valid
-    result = "skipped" if run.skipped else "failure" if run.stuck else "error" if is_invalid else ""
+    if run.skipped:
+        result = "skipped"
+    elif run.stuck:
+        result = "failure"
+    else:
+        result = "error" if is_invalid else ""
     reasons = [*filter(None, (run.skipped, run.stuck, run.broken)), *(verdict.notes if verdict else ())]
     yield _Case("the run is valid, and the cluster recovered", result, reasons)
     if verdict is not None and verdict.outage is not None:
-        result = "failure" if one.exceeds_max_outage else "skipped" if is_invalid else ""
+        result = "skipped" if is_invalid else ""
+        if one.exceeds_max_outage:
+            result = "failure"
         yield _Case("no outage exceeds max_outage", result, [verdict.outage.text])
     for name, count in one.checks.items():
         lines = [violation.message for violation in one.violations if violation.judge == name]

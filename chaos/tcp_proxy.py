@@ -25,7 +25,7 @@ OWN_SOURCE: Final = "127.0.0.2"  # tells our own clients from a user's program
 
 @dataclass(frozen=True, slots=True)
 class Impairment:
-    """What one fault does to a direction. The fields are those of `Direction.change`."""
+    """The effect of one fault on a direction. The fields are those of `Direction.change`."""
 
     delay_s: float = 0.0
     jitter_s: float = 0.0

@@ -26,7 +26,7 @@ EXIT_FATAL: Final = 70  # EX_SOFTWARE: continuing could lose or fork acknowledge
 
 
 class Runnable(Protocol):
-    """What a process needs of `node.app.Node`."""
+    """The part of `node.app.Node` that its process uses."""
 
     machine: Machine
 

@@ -72,7 +72,7 @@ class ShippedLog:
 
     def end(self) -> tuple[int, int]:
         """Return the store's last entry, and the time of the last shipped one or 0. The store must have a backup."""
-        index = max(one.entry for one in self.backups)
+        index = max(backup.entry for backup in self.backups)
         if not self.ranges:
             return index, 0
         newest = self.ranges[-1]

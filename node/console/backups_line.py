@@ -28,8 +28,8 @@ def backups_line(views: Sequence[NodeView]) -> str:
 
 
 def _times(nodes: dict[str, ScheduledBackups]) -> str:
-    backup_ns = max((one.newest_ns or 0 for one in nodes.values() if not one.second_hand), default=0)
-    shipped_ns = max(one.shipped_ns or 0 for one in nodes.values())
+    backup_ns = max((report.newest_ns or 0 for report in nodes.values() if not report.second_hand), default=0)
+    shipped_ns = max(report.shipped_ns or 0 for report in nodes.values())
     return f"newest backup: {_shown(backup_ns)}; last shipped log entry: {_shown(shipped_ns)}"
 
 

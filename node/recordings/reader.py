@@ -402,7 +402,7 @@ class Recording:
         prices = [pl.col(field) for field in TRADED_PRICES if field in chunk.columns]
         if (
             table.columns.has_bars
-            and (odd := chunk.filter(pl.any_horizontal(one % tick != 0 for one in prices))).height
+            and (odd := chunk.filter(pl.any_horizontal(price % tick != 0 for price in prices))).height
         ):
             self.report.repair(odd_bars.ROUNDED, odd.height, table.name, odd[LINE][0])
         return chunk.with_columns(((price + tick // 2) // tick).clip(1) * tick for price in prices)

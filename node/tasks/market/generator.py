@@ -324,7 +324,7 @@ class MarketGenerator:
             return None
         if instrument_id in self._backfilled or machine.imports.has(instrument_id):
             return None
-        if market and any(one.contract.instrument_id == instrument_id for one in self._histories):
+        if market and any(history.contract.instrument_id == instrument_id for history in self._histories):
             return None
         start = market.starts.get(instrument_id) if market else None
         return backfill.requested(machine, months, instrument, self._clock.wall_ns(), start, first_bar_ns)

@@ -1,4 +1,4 @@
-"""What a host on a cluster offers beyond `Host`. The vn.py adapters and the saved stops know it only by this."""
+"""The interface of a host on a cluster, which extends `Host`. The vn.py adapters and the saved stops depend on it."""
 
 from __future__ import annotations
 

@@ -113,7 +113,7 @@ class MarketStatistics(msgspec.Struct):
 
 
 class DayTurnover(msgspec.Struct):
-    """What the users traded on one settled day."""
+    """The users' trading totals of one settled day."""
 
     trading_day: str
     volume: int  # lots
