@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 LOOPBACK: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 1_000
 POLL_S: Final = 0.5
-WAIT_S: Final = 2.0  # a node reports a new leader at once, and otherwise answers after this long
+WAIT_S: Final = 1.0  # the longest wait for a new leader that a node accepts; it reports one at once
 ELECTION_S: Final = 5.0  # time that a connection waits for a responsive node
 NEW_LEADER_S: Final = 2.0  # after a leader is lost, connections wait this long for the next
 

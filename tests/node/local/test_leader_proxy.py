@@ -11,6 +11,7 @@ import trio
 from node.local import leader_proxy
 from node.local.cluster import LocalCluster
 from node.local.leader_proxy import LocalLeaderProxy, port_of
+from node.observability.cluster_status import StatusPoller
 
 
 async def test_proxy_reaches_the_remaining_node_without_a_quorum(tmp_path):
@@ -45,6 +46,13 @@ async def test_a_connection_right_after_a_crash_reaches_the_next_leader(tmp_path
         assert second["role"] == "leader"
         assert second["term"] > first["term"]
         nursery.cancel_scope.cancel()
+
+
+async def test_a_node_accepts_the_proxys_wait_for_a_new_leader(tmp_path):
+    async with LocalCluster.temporary(tmp_path) as cluster, StatusPoller(cluster.config, timeout_s=60) as poller:
+        await cluster.wait_until_ready(60)
+        known = await poller.wait_for_leader(cluster.config.nodes[0], 0, leader_proxy.WAIT_S)
+        assert known is not None
 
 
 async def test_a_client_that_has_reset_its_connection_does_not_hold_up_the_others(autojump_clock, monkeypatch):
