@@ -5,7 +5,7 @@
 The checkout and the release take turns, both compiled. Each figure is the median of the rounds.
 
   up        the CPU time and the disk writes of `qaexchange up` with its shipped settings and no users
-  commands  the CPU time of `status`, and of `order list` with a saved login, on that exchange
+  commands  the CPU time of `status`, and of `order list` with a saved login, on the checkout's exchange
   sql       the queries of `benchmarks.history`
   compile   the elapsed time of `qaexchange compile` with an empty cache
 """
@@ -14,31 +14,29 @@ from __future__ import annotations
 
 import argparse
 import subprocess
-import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from statistics import median
 from typing import Final
 
-import msgspec
-
 from benchmarks.environment import process_tree, tree_cpu_seconds
 from benchmarks.generated_market import wait_for_charts
 from benchmarks.headline import builds
 from benchmarks.headline.builds import Build
-from benchmarks.report import Figure, Report, show
+from benchmarks.report import Figure, show
 from benchmarks.run import children_seconds
+from benchmarks.sql_turns import sql_times
 from node.config.loader import load_config, tables_of
 from node.config.writer import to_toml
 from node.local.cluster import loopback_nodes
 
 PARTS: Final = ("up", "commands", "sql", "compile")
 SETTLE_S: Final = 30.0  # the generated history is still being stored
-COMMAND_RUNS: Final = 5
+COMMAND_RUNS: Final = 15
 PASSWORD: Final = "a good password\n"
 
 
@@ -74,26 +72,21 @@ def idle_costs(pid: int, seconds: float) -> Iterator[Figure]:
     yield Figure("up without users: writes", (written_bytes(pid) - written) / seconds * 86_400 / 1e9, "GB per day")
 
 
-def command_costs(build: Build, folder: Path) -> Iterator[Figure]:
-    environ = build.environ | {"XDG_STATE_HOME": str(folder)}
-
-    def cpu_seconds(*words: str, typed: str = "") -> float:
+def command_costs(sides: Sequence[Build], folder: Path) -> Iterator[tuple[Build, Figure]]:
+    def cpu_seconds(build: Build, *words: str, typed: str = "") -> float:
+        environ = build.environ | {"XDG_STATE_HOME": str(folder)}
         before = children_seconds()
         command = build.command(*words)
         subprocess.run(command, cwd=folder, env=environ, input=typed, text=True, capture_output=True, check=True)
         return children_seconds() - before
 
-    yield Figure("status: CPU", median(cpu_seconds("status") for _ in range(COMMAND_RUNS)), "s")
-    cpu_seconds("user", "register", "ada", typed=PASSWORD * 2)
-    cpu_seconds("login", "ada", typed=PASSWORD)
-    cpu_seconds("account", "open", "main", "--cash", "1000000")
-    yield Figure("order list: CPU", median(cpu_seconds("order", "list") for _ in range(COMMAND_RUNS)), "s")
-
-
-def sql_times(build: Build) -> list[Figure]:
-    command = [sys.executable, "-P", "-m", "benchmarks.history", "--json"]
-    output = subprocess.run(command, env=build.environ, stdout=subprocess.PIPE, check=True).stdout
-    return [figure for figure in msgspec.json.decode(output, type=Report).figures if figure.name.endswith("p50")]
+    cpu_seconds(sides[0], "user", "register", "ada", typed=PASSWORD * 2)
+    cpu_seconds(sides[0], "login", "ada", typed=PASSWORD)
+    cpu_seconds(sides[0], "account", "open", "main", "--cash", "1000000")
+    for _ in range(COMMAND_RUNS):
+        for command in ("status", "order list"):
+            for build in sides:
+                yield build, Figure(f"{command}: CPU", cpu_seconds(build, *command.split()), "s")
 
 
 def compile_time(build: Build, folder: Path) -> Figure:
@@ -103,28 +96,37 @@ def compile_time(build: Build, folder: Path) -> Figure:
     return Figure("compile: elapsed", time.monotonic() - began, "s")
 
 
-def one_round(build: Build, parts: list[str], seconds: float) -> Iterator[Figure]:
+@contextmanager
+def empty_folder() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="qaexchange-everyday-") as name:
-        folder = Path(name)
-        if "up" in parts or "commands" in parts:
-            with running_up(build, folder) as pid:
-                if "up" in parts:
-                    yield from idle_costs(pid, seconds)
-                if "commands" in parts:
-                    yield from command_costs(build, folder)
-        if "sql" in parts:
-            yield from sql_times(build)
-        if "compile" in parts:
-            yield compile_time(build, folder)
+        yield Path(name)
+
+
+def one_round(sides: Sequence[Build], parts: list[str], seconds: float) -> Iterator[tuple[Build, Figure]]:
+    if "up" in parts:
+        for build in sides:
+            with empty_folder() as folder, running_up(build, folder) as pid:
+                yield from ((build, figure) for figure in idle_costs(pid, seconds))
+    if "commands" in parts:
+        with empty_folder() as folder, running_up(sides[0], folder):
+            yield from command_costs(sides, folder)
+    if "sql" in parts:
+        yield from sql_times(sides)
+    if "compile" in parts:
+        for build in sides:
+            with empty_folder() as folder:
+                yield build, compile_time(build, folder)
 
 
 def compare(ours: Build, theirs: Build, options: argparse.Namespace) -> Iterator[Figure]:
-    values: defaultdict[tuple[str, str], defaultdict[Build, list[float]]] = defaultdict(lambda: defaultdict(list))
+    medians: defaultdict[tuple[str, str], defaultdict[Build, list[float]]] = defaultdict(lambda: defaultdict(list))
     for _ in range(options.rounds):
-        for build in (ours, theirs):
-            for figure in one_round(build, options.only, options.seconds):
-                values[figure.name, figure.unit][build].append(figure.value)
-    for (name, unit), by_build in values.items():
+        samples: defaultdict[tuple[str, str, Build], list[float]] = defaultdict(list)
+        for build, figure in one_round((ours, theirs), options.only, options.seconds):
+            samples[figure.name, figure.unit, build].append(figure.value)
+        for (name, unit, build), values in samples.items():
+            medians[name, unit][build].append(median(values))
+    for (name, unit), by_build in medians.items():
         ratios = " ".join(f"{new / old:.2f}" for new, old in zip(by_build[ours], by_build[theirs], strict=True))
         yield Figure(name, median(by_build[ours]), unit, f"rounds: {ratios}", theirs.name, median(by_build[theirs]))
 

@@ -116,11 +116,8 @@ async def _with_two_threads(machine: Machine, history: History, count: int) -> F
     return Figure(name, percentile(sorted(warm), 50), "ms")
 
 
-async def _archived(history: History, queries: QueryPool, count: int) -> list[Figure]:
-    """Measure exporting the rows to Parquet and scanning the file."""
-    import polars as pl
-    import pyarrow.parquet as pq
-
+async def archive(history: History, queries: QueryPool) -> float:
+    """Export the day's trades to Parquet, where queries then read them. Return the seconds that the export took."""
     path = history.archive.path("trades", DAY)
     history.lsm.flush()
     began = time.perf_counter()
@@ -129,6 +126,16 @@ async def _archived(history: History, queries: QueryPool, count: int) -> list[Fi
     took = time.perf_counter() - began
     day = Day(header.row_count, header.file_bytes, header.file_digest, header.first_index, header.last_index)
     history.archive.add("trades", DAY, day)
+    return took
+
+
+async def _archived(history: History, queries: QueryPool, count: int) -> list[Figure]:
+    """Measure exporting the rows to Parquet and scanning the file."""
+    import polars as pl
+    import pyarrow.parquet as pq
+
+    path = history.archive.path("trades", DAY)
+    took = await archive(history, queries)
     columns = ["price", "volume", "turnover"]
     with pq.ParquetFile(path) as file:
         groups = [file.metadata.row_group(n) for n in range(file.metadata.num_row_groups)]
