@@ -125,6 +125,27 @@ def test_lots_that_are_too_old_to_trace_may_be_the_runs(round_trips):
         market.chosen(name="meal")
 
 
+@pytest.mark.parametrize(("strategy", "left"), [(BIDDER, "live orders"), (trading(2), "lots")])
+def test_a_later_start_finds_what_another_machine_has_left_meanwhile(strategy, left, tmp_path, monkeypatch):
+    market = TradedMain()
+    market.chosen(name="meal")
+    with monkeypatch.context() as patch:
+        patch.setattr(stop_file, "folder", lambda: tmp_path)
+        market.run(strategy, Market.kill, account_id="main", name="meal")
+    with pytest.raises(StrategyError, match=f"{left} in A1"):
+        market.chosen(name="meal")
+
+
+def test_manual_lots_that_have_grown_too_old_to_trace_do_not_block_a_later_start():
+    market = TradedMain()
+    market.chosen(name="meal")
+    market.by_hand(2)
+    for _ in range(150):
+        market.by_hand(1)
+        market.by_hand(-1)
+    assert market.chosen(name="meal") == "A2"
+
+
 def test_a_name_does_not_abandon_orders_that_another_machine_has_placed(tmp_path, monkeypatch):
     market = TradedMain()
     market.run(BIDDER, Market.kill, account_id="main", name="meal")

@@ -242,14 +242,15 @@ class Live:
                     f"{own_account.choices(accounts)}. This run has saved stops, orders or lots in "
                     f"{account.account_id}; if those are gone, delete {path}"
                 )
-            if not (is_first_start or file.exists()):
-                continue
-            strategies = {self.marks.strategy, file.read().former_mark or self.marks.unnamed}
-            if left := self._left_on_exchange(account.account_id, strategies):
+            is_suspect = is_first_start or file.exists()
+            strategies = {self.marks.strategy}
+            if is_suspect:
+                strategies.add(file.read().former_mark or self.marks.unnamed)
+            if left := self._left_on_exchange(account.account_id, strategies, or_untraced=is_suspect):
                 raise StrategyError(f"{own_account.choices(accounts)}. This run {left} in {account.account_id}")
         self._log.print_line(f"trading in the account {self.marks.name} ({self.account_id})")
 
-    def _left_on_exchange(self, account_id: str, strategies: set[str]) -> str:
+    def _left_on_exchange(self, account_id: str, strategies: set[str], *, or_untraced: bool) -> str:
         """Describe what the run has in an account. Only a template saves its lots, and a file may be lost."""
         reader = self._account_reader(account_id)
         if own_account.has_orders(reader, strategies):
@@ -257,7 +258,7 @@ class Live:
         products = {name.rstrip(digits) for name in self._trader.watches}  # any month may have been the main one
         positions = self._ask(self._client.positions, account_id)
         lots = lots_by_side(position for position in positions if position.instrument_id.rstrip(digits) in products)
-        return "may still hold lots" if own_account.may_hold_lots(reader, lots, strategies) else ""
+        return "may still hold lots" if own_account.may_hold_lots(reader, lots, strategies, or_untraced) else ""
 
     def restore_stops(self, owner: StopOwner) -> None:
         self.stops.restore(owner)

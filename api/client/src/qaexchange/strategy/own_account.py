@@ -46,9 +46,9 @@ def has_orders(reader: AccountReader, strategies: Collection[str]) -> bool:
     return any(mark is not None and mark.strategy in strategies for mark in marks)
 
 
-def may_hold_lots(reader: AccountReader, held: Counter[Side], strategies: Collection[str]) -> bool:
-    """Return True if orders with one of these marks have led to an account's lots, or if some lots are too old to
-    trace. `reader` has read no trades yet.
+def may_hold_lots(reader: AccountReader, held: Counter[Side], strategies: Collection[str], or_untraced: bool) -> bool:
+    """Return True if orders with one of these marks have led to an account's lots, or with `or_untraced`, if some lots
+    are too old to trace. `reader` has read no trades yet.
     """
     if not +held:
         return False
@@ -57,7 +57,7 @@ def may_hold_lots(reader: AccountReader, held: Counter[Side], strategies: Collec
         mark = reader.mark_of(trade.order_id)
         if mark is not None and mark.strategy in strategies:
             return True
-    return bool(+untraced)
+    return or_untraced and bool(+untraced)
 
 
 def _trades_since_flat(newest_first: Iterable[models.Trade], lots: Counter[Side]) -> Iterator[models.Trade]:
