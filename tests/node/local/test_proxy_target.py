@@ -37,7 +37,7 @@ class Nodes:
         self.statuses += 1
         await trio.sleep(TIMEOUT_S if node.name == self.paused else 0)
         if node.name in (self.killed, self.paused):
-            return PollResult(node, None, "no answer")
+            return PollResult(node, None, "no answer within 1 s" if node.name == self.paused else "not running")
         role = "leader" if node.name == self.leader else "follower"
         return PollResult(node, SimpleNamespace(node=node.name, role=role, term=self.term, leader=self.leader), "")
 
