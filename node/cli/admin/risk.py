@@ -16,7 +16,7 @@ app = group("Monitor account risk, liquidate accounts and manage the insurance f
 
 
 @subcommand(
-    app, "account_id user_id?? balance margin_used available? risk_ratio risk_level payment_needed? liquidating?"
+    app, "account_id user_id?? balance margin_used available? risk_ratio risk_level liquidating? payment_needed?"
 )
 def accounts(
     client: SyncClient,
