@@ -85,9 +85,9 @@ class BackupPart:
             return
         if backups.problem:
             yield from report("backup_failed", f"backup failed: {backups.problem}", status.node)
-        waited_s = backups.unshipped_s or 0
-        if waited_s > LATE_INTERVALS * self.scheduler.config.backup.log_every_seconds + UPLOAD_S:
-            text = f"its log has waited up to {waited_s:,.0f} s to be shipped; check that the backup store responds"
+        late_s = LATE_INTERVALS * self.scheduler.config.backup.log_every_seconds + UPLOAD_S
+        if (backups.unshipped_s or 0) > late_s:
+            text = f"its log has waited over {late_s:,.0f} s to be shipped; check that the backup store responds"
             yield from report("log_unshipped", text, status.node)
 
     def status(self) -> ScheduledBackups | None:
