@@ -6,9 +6,14 @@ sort `SELECT price % 10 … ORDER BY price` by the remainder. With DISTINCT it s
 
 from __future__ import annotations
 
+from typing import Final
+
 from sqlglot import exp
 
 from storage.queries.sql_scopes import is_aggregated, is_input
+from storage.queries.sql_types import Base, choices_of, type_of
+
+_OPEN_TYPES: Final = {Base.INTEGER: "BIGINT", Base.FLOAT: "DOUBLE"}
 
 
 def pin_sort_keys(tree: exp.Expr) -> None:
@@ -22,6 +27,18 @@ def pin_sort_keys(tree: exp.Expr) -> None:
             _sort_by_inputs(query, order, distinct)
         elif not query.is_star:
             _sort_by_positions(query.selects, order)
+        _cast_numeric_choices(order)
+
+
+def _cast_numeric_choices(order: exp.Order) -> None:
+    """Give `CASE … THEN 1 ELSE 0 END` a type. Polars leaves it open, and then fails to sort by it and another key."""
+    for node in list(order.walk(prune=lambda node: isinstance(node, exp.AggFunc | exp.Window | exp.Query))):
+        if not isinstance(node, exp.Case | exp.If) or node.arg_key == "ifs":
+            continue
+        name = _OPEN_TYPES.get(type_of(node).base)
+        if name and all(choice.is_number or isinstance(choice, exp.Null) for choice in choices_of(node)):
+            cast = node.replace(exp.Cast(to=exp.DataType.build(name)))
+            cast.set("this", node)
 
 
 def _sort_by_positions(results: list[exp.Expr], order: exp.Order) -> None:

@@ -91,6 +91,29 @@ def test_queries_that_polars_alone_would_get_wrong(databases, text):
 
 
 @pytest.mark.parametrize(
+    "key",
+    [
+        "CASE WHEN volume > 2 THEN 1 ELSE 0 END",
+        "CASE volume WHEN 2 THEN -1 WHEN 3 THEN 10000000000 END NULLS LAST",
+        "CASE WHEN volume > 2 THEN 1 ELSE CASE WHEN volume > 1 THEN 2 ELSE 0 END END + 1",
+        "IF(volume > 2, 1e0, 2e0)",
+        "IF(volume > 2, 0.25, 0.5)",
+    ],
+)
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT log_index, seq FROM trades ORDER BY {key}, log_index, seq LIMIT 9",
+        "SELECT volume, COUNT(*) FROM trades GROUP BY volume ORDER BY {key}, volume LIMIT 9",
+        "SELECT DISTINCT volume FROM trades ORDER BY {key}, volume LIMIT 9",
+    ],
+)
+def test_a_sort_key_may_choose_between_numbers(databases, text, key):
+    query = text.format(key=key)
+    assert difference(databases.ours(query).rows(), databases.theirs(query), ordered=True) is None
+
+
+@pytest.mark.parametrize(
     ("expression", "name", "dtype", "value"),
     [
         ("7 / 2", "literal", pl.Float64, 3.5),
