@@ -103,10 +103,7 @@ class HistoryRepairer:
 
     def sources(self) -> list[str]:
         """Return the names of the other nodes that may have history rows that this node is missing."""
-        missing = self._history.missing()
-        if not missing:
-            return []
-        names = self._names()
+        names, missing = self._names(), self._history.missing()
         lacking = self._lacking if self._asked <= names else {}  # a node that left may have passed its rows on
         return sorted(name for name in names if any(name not in lacking.get(one, ()) for one in missing))
 
