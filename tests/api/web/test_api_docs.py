@@ -15,7 +15,7 @@ def test_the_docs_start_with_a_first_order_and_show_choices_and_nullable_fields(
     with browser.new_context() as context:
         page = context.new_page()
         page.set_default_timeout(TIMEOUT_MS)
-        page.goto(f"{market.urls[0]}/docs#/orders/post_api_order_submit")
+        page.goto(f"{market.leader()[1]}/docs#/orders/post_api_order_submit")
         page.locator('.opblock-section-request-body button[data-name="model"]').click()
         groups = page.eval_on_selector_all(".opblock-tag", "tags => tags.map((tag) => tag.dataset.tag)")
         assert groups[:3] == ["login", "accounts", "orders"]
