@@ -292,10 +292,11 @@ async def _wait_for_positions(
                 for one in await user.positions(account_id)
             }
             after = own_records.read(path).positions
+            # A position that changed during the request proves nothing, because a fill can cancel out an error.
             wrong = {
                 code: (real.get(code, 0), after.get(code, 0))
                 for code in wrong or real | after
-                if real.get(code, 0) not in (before.get(code, 0), after.get(code, 0))
+                if not before.get(code, 0) == real.get(code, 0) == after.get(code, 0)
             }
             if not wrong:
                 break

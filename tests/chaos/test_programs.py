@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -9,6 +10,7 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -17,7 +19,7 @@ import trio
 from chaos import directory
 from chaos.checkers.program import ProgramVerdict
 from chaos.program import process
-from chaos.program.session import Session
+from chaos.program.session import Session, _wait_for_positions
 from node.cli import main
 from node.cli.trading.tqsdk import VENDOR_GUARD
 from tests.api.client.vnpy.test_vnpy import PACKAGES
@@ -126,6 +128,29 @@ def test_a_position_that_is_always_one_fill_behind_is_not_wrong(tmp_path: Path) 
     (tmp_path / "one.toml").write_text('[[faults]]\nfault = "drop-reply"\n')
     verdict = verdict_on(tmp_path, tmp_path / "one.toml", "--no-ctp", "--", *PLANTED, "none", "late", status=0)
     assert {one.name: one.value for one in verdict.checks}["positions"] == 0
+
+
+@pytest.mark.parametrize("error", [-1, 0, 1])
+async def test_a_fill_during_the_comparison_hides_no_wrong_position(error, tmp_path, autojump_clock):
+    """The exchange responds slowly, and the program buys a lot during each of the first five requests."""
+    path = tmp_path / "fills"
+    held = 10
+
+    def write_position():
+        path.write_text(json.dumps({"instrument_id": "m2701", "position": held + error}) + "\n")
+
+    async def positions(account_id):
+        nonlocal held
+        read_before_the_fill = held
+        held = min(held + 1, 15)
+        write_position()
+        lots = read_before_the_fill if error < 0 else held
+        return [SimpleNamespace(instrument_id="DCE.m2701", volume_long=lots, volume_short=0)]
+
+    write_position()
+    user, running = SimpleNamespace(positions=positions), SimpleNamespace(status=None)
+    wrong = await _wait_for_positions(user, "ACC_1", path, running)
+    assert wrong == ({"m2701": (15, 15 + error)} if error else {})
 
 
 async def test_the_output_has_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: object) -> None:
