@@ -255,6 +255,13 @@ def _slice(made: Timeline, answered: Sequence[float], latencies: Sequence[float]
         made.max_ms.append(round(1_000 * within[-1], 2) if within else None)
 
 
+def _is_cut_short(span: FaultSpan, following: FaultSpan | None, answered: Sequence[float]) -> bool:
+    """Return True if a scenario file's next fault began before the cluster had recovered from this one."""
+    if following is None or not span.is_labelled:
+        return False
+    return span.to_s is None or bisect_right(answered, following.from_s) <= bisect_right(answered, span.to_s)
+
+
 def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> None:
     """Compute the longest time without an acknowledged request, both overall and after each leader fault. `answered`
     holds the times of the acknowledgements, sorted. Only the time until `load_end_s` counts.
@@ -263,7 +270,7 @@ def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> N
     gaps = array("d", map(operator.sub, under_load[1:], under_load))
     made.silence_s = max(gaps, default=0.0)
     for span, following in zip_longest(made.blows, made.blows[1:]):
-        if span.leader:
+        if span.leader and not _is_cut_short(span, following, answered):
             first = max(0, bisect_right(answered, span.from_s) - 1)
             last = len(gaps) if following is None else bisect_right(answered, following.from_s) - 1
             span.silence_s = max(gaps[first:last], default=None)

@@ -91,6 +91,19 @@ def test_leader_fault_while_a_node_is_down_is_not_a_failover(tmp_path: Path) -> 
     assert made.silence_s > 0.3
 
 
+@pytest.mark.parametrize(("next_fault_s", "silence_s"), [(4.1, None), (9.0, pytest.approx(0.26, abs=0.02))])
+def test_a_file_fault_that_another_overlaps_is_no_sample_of_the_failover_time(tmp_path, next_fault_s, silence_s):
+    a_run(tmp_path / "run")
+    records = [record for _, record in read(tmp_path / "run" / directory.HISTORY)]
+    records = [structs.replace(record, label="kill") if isinstance(record, Fault) else record for record in records]
+    records += [Invoke(3.99, 9_999, "trader 2", "submit", {"volume": 1}), Done(4.04, 9_999, "ok")]  # already on its way
+    records.append(Fault(next_fault_s, "delay", "n3", "injected", label="delay"))
+    records.append(Fault(10.0, "delay", "n3", "healed", label="delay"))
+    records.sort(key=lambda record: record.at_s)
+    kill, _ = timeline(records).blows
+    assert kill.silence_s == silence_s
+
+
 def test_outage_is_attributed_to_the_fault_that_caused_it(tmp_path: Path) -> None:
     a_run(tmp_path / "run")
     records = [record for _, record in read(tmp_path / "run" / directory.HISTORY)]
