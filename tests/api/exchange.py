@@ -272,10 +272,11 @@ class Exchange:
         )
         self.nodes: dict[str, Node] = {}
 
-    async def start(self, name: str) -> Node:
+    async def start(self, name: str, *, offset_ns: int = 0) -> Node:
         member = next(member for member in self.members if member.name == name)
         applied = Applied(self._root / name / "history")
         clock = TestClock()
+        clock.offset_ns = offset_ns
         timings: dict[str, Any] = ALONE if len(self.members) == 1 else RELAXED_TIMINGS
         config = ReplicaConfig(name, "test", self.members, self._root / name, **timings)
         replica = Replica(config, applied, clock_ns=clock.wall_ns, rng=random.Random(name))

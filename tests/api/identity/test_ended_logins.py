@@ -95,7 +95,7 @@ async def test_an_idle_login_stays_ended_after_a_restart_but_a_ticket_never_idle
             while not node.machine.idle_before_s:  # noqa: ASYNC110
                 await trio.sleep(0.01)
         await cluster.stop(node.name)
-        (await cluster.start(node.name)).clock.offset_ns = node.clock.offset_ns
+        await cluster.start(node.name, offset_ns=node.clock.offset_ns)
         node = await cluster.leader()
         assert [await status(node, token) for token in (idle, busy)] == [401, 200]
         async with Client.trader(node, "alice", password=ticket) as terminal:
