@@ -13,9 +13,10 @@ from qaexchange import TrioClient
 from tests.api.diff.packages import PYTHON_VERSIONS, python, run
 from tests.api.exchange import COPPER, PASSWORD
 
+# Each has a trend that gives it a buy signal. A market order would find no seller at the upper limit.
 STRATEGIES = {
-    "turtle": ("example/turtle.py", COPPER),  # a 20-day breakout
-    "average": ("tutorial/t60.py", "DCE.m2701"),  # a moving average; TqSdk refuses its market orders on SHFE
+    "turtle": ("example/turtle.py", COPPER, "cu", "0.09"),  # a 20-day breakout
+    "average": ("tutorial/t60.py", "DCE.m2701", "m", "0.02"),  # TqSdk refuses its market orders on SHFE
 }
 
 
@@ -27,8 +28,8 @@ async def test_turtle_and_moving_average_open_positions_on_the_first_day(tqsdk_p
         async with TrioClient([url], timeout_s=60) as admin:
             await admin.login("admin", cluster.administrator_password)
             await admin.start_generator(seed=7)
-            await admin.set_scenario("trend", change=Decimal("0.09"), minutes=Decimal(1))  # gives both a buy signal
-            for user, (file, symbol) in STRATEGIES.items():
+            for user, (file, symbol, product, change) in STRATEGIES.items():
+                await admin.set_scenario("trend", product=product, change=Decimal(change), minutes=Decimal(1))
                 async with TrioClient([url], timeout_s=60) as client:
                     await client.register(user, PASSWORD)
                     await client.login(user, PASSWORD)
