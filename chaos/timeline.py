@@ -48,7 +48,8 @@ class FaultSpan:
     """The time span of a fault, from its injection to its healing.
 
     `leader` is true if the fault hit the leader of a healthy cluster. `silence_s` is then the longest time without an
-    acknowledgement before the next fault, which is a sample of the failover time. `outage` is measured for any fault.
+    acknowledgement before the next fault, which is a sample of the failover time. A scenario file's fault has no
+    sample if the next one began before the cluster had recovered. `outage` is measured for any fault.
     """
 
     name: str

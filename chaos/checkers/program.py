@@ -438,7 +438,9 @@ class _Inquiry:
             if fill.at_s < self._due_s:
                 del possible[:-1]
         interrupted = self._facts.phases.get("interrupted")
-        wrong = dict(interrupted.wrong_positions if interrupted else {})
+        unsettled = interrupted.wrong_positions if interrupted else {}
+        # The two are equal if the program caught up during the last comparison.
+        wrong = {code: (real, written) for code, (real, written) in unsettled.items() if real != written}
         for code, possible in held.items():
             if (written := own.positions.get(code, 0)) not in possible:
                 wrong[code] = possible[-1], written

@@ -327,6 +327,18 @@ def test_a_position_that_never_caught_up_is_wrong_and_a_crash_after_sigint_is_no
     assert "exited with status 1" in story.verdict().notes[0]
 
 
+def test_a_position_that_caught_up_during_the_last_comparison_is_right(tmp_path):
+    story = Story(tmp_path)
+    story.order("a", hit=True)
+    story.add(Program, "due")
+    story.order("b", lots=2)
+    story.fill(1)
+    story.write({"position": 1})
+    story.add(Program, "interrupted", wrong_positions={"m2701": (1, 1)})
+    story.add(Program, "exited", status=0)
+    assert story.found() == []
+
+
 def test_a_deeply_nested_line_of_fills_is_reported_with_its_number(tmp_path: Path) -> None:
     path = tmp_path / own_records.FILE
     path.write_bytes(b'\n{"note": ' + b"[" * (own_records.LINE_BYTES_MAX - 100) + b"\n")
