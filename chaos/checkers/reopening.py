@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from chaos.checkers.base import Checker
 from chaos.checkers.market_prices import MarketPrices
-from chaos.checkers.played_fills import PlayedFills, limits_of
+from chaos.checkers.played_fills import PlayedFills, limits_of, prices_of
 from chaos.checkers.private_fills import quotes_of
 from chaos.evidence import Begin, Step
 from node.exchange import commands, events
@@ -88,6 +88,16 @@ class Reopening(Checker):
             case _:
                 pass
 
+    def _follow_feed(self, snapshot: PlaySnapshot, result: Sequence[events.Event], machine: Machine) -> None:
+        """End a live feed if another source sends prices, unless the instrument ignores them."""
+        name = snapshot.instrument_id
+        is_other_source = self._is_generating or name in self._recorded
+        if not is_other_source or name not in self._open or not prices_of(snapshot):
+            return
+        matched = {event.instrument_id for event in result if isinstance(event, events.AuctionMatched)}
+        if machine.instruments[name].phase != Phase.AUCTION_MATCH or name in matched:
+            self._live.discard(name)
+
     def _is_paused(self, name: str) -> bool:
         """Return True if a market has no quotes, although its source goes on."""
         return name in self._played and name not in self._quoting and self._goes_on(name)
@@ -111,6 +121,7 @@ class Reopening(Checker):
                 case events.SnapshotPlayed():
                     snapshot = next(snapshots)
                     assert isinstance(snapshot, PlaySnapshot)
+                    self._follow_feed(snapshot, result, step.machine)
                     self.played.play(snapshot, step.machine)
                     if (prices := self._play(snapshot, step.machine)) is not None:
                         first[event.instrument_id] = prices
@@ -157,8 +168,6 @@ class Reopening(Checker):
         """Follow a snapshot. If it ends a pause, return the prices at which it may fill orders."""
         name, instrument = snapshot.instrument_id, machine.instruments[snapshot.instrument_id]
         self._played.add(name)
-        if self._is_generating or name in self._recorded:
-            self._live.discard(name)
         if name not in self._open:
             return None
         quotes, traded = {*quotes_of(snapshot, 1), *quotes_of(snapshot, -1)}, [price for price, _, _ in snapshot.trades]

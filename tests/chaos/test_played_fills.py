@@ -179,6 +179,12 @@ def test_only_time_counts_at_a_limit_once_a_feed_has_sent_its_missed_trades():
     assert found == []
 
 
+@pytest.mark.integration
+def test_a_snapshot_that_the_instrument_ignores_ends_no_feed():
+    found, _ = check_seed(180_082)  # a recording plays a live contract only between its auction and its opening
+    assert found == []
+
+
 if __name__ == "__main__":
     total = Counter()
     for number in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
