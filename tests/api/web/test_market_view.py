@@ -102,6 +102,18 @@ def test_the_console_sends_the_scenario_that_it_shows(open_page: OpenPage, marke
     expect(page.get_by_role("button", name="End scenario")).to_have_count(0)
 
 
+def answer_after_the_next_request(page, pattern):
+    """Act like a link that takes longer than the page's polling interval."""
+    waiting = []
+
+    def delay(route):
+        waiting.append(route)
+        if len(waiting) > 1:
+            waiting.pop(0).continue_()
+
+    page.route(pattern, delay)
+
+
 @pytest.mark.slow
 def test_administrators_control_a_recording_in_the_terminal(
     open_page: OpenPage, market: Market, tmp_path: Path
@@ -117,6 +129,7 @@ def test_administrators_control_a_recording_in_the_terminal(
     page, visitor = open_page("trade/SHFE.rb2405", admin), open_page("trade/SHFE.rb2405")
     expect(visitor.locator(".playback")).to_contain_text("paused")
     expect(visitor.locator(".playback button")).to_have_count(0)
+    answer_after_the_next_request(visitor, "**/api/market/playback")
     before = call(admin, "GET", "/api/market/playback")["time_ns"]
     page.get_by_role("button", name="+10 s").click()
     expect(page.locator(".playback time")).to_have_text(re.compile("2024-01-02 09:00:1[01]"))

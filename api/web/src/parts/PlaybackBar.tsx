@@ -15,12 +15,15 @@ const STEPS = [1, 10, 60] // seconds
 export const playback = signal<Playback | undefined>(undefined)
 export const isActive = (now: Playback | undefined): boolean => now?.state === 'playing' || now?.state === 'paused'
 let requests = 0
+let shown = 0 // the number of the request whose response is shown
 
-/** Send a request whose response is the playback's status. A response that a later request has overtaken is dropped. */
+/** Send a request whose response is the playback's status. A response that a later one has overtaken is dropped. */
 async function request(method: string, path: string, body?: object): Promise<void> {
   const number = ++requests
   const status = await call<Playback>(method, path, body)
-  if (number === requests) playback.value = status
+  if (number < shown) return
+  shown = number
+  playback.value = status
 }
 
 export const controlPlayback = (action: string, body?: object): Promise<void> =>
