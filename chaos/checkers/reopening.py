@@ -1,8 +1,8 @@
 """Reopening checker: after a pause, a played market trades at its own first prices (RULES.md, market-pauses).
 `market_prices` checks the prices of its other fills, and `played_fills` the bound of all trades.
 
-Pauses and sources are worked out from the commands and events. The replayed state gives only the instruments' phases
-and limits, and the stops' triggers.
+Pauses and sources are worked out from the commands and events. The replayed state gives only the instruments' phases,
+limits and first prices, and the stops' triggers.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Reopening(Checker):
         self._live: set[str] = set()
         self._traded_today: set[str] = set()  # by the market with itself
         self._prices: dict[str, list[int]] = defaultdict(list)  # at which stops may have fired, oldest first
-        self._source_prices: dict[str, int] = {}  # of each source's latest trade
+        self._source_prices: dict[str, int] = {}  # of each source's latest trade, or else at its first snapshot
         self._placed: dict[int, int] = {}  # stop → its first place in `_prices`
         self._snapshot_places: dict[str, int] = {}  # instrument → the place of its latest snapshot's prices
 
@@ -168,6 +168,7 @@ class Reopening(Checker):
         """Follow a snapshot. If it ends a pause, return the prices at which it may fill orders."""
         name, instrument = snapshot.instrument_id, machine.instruments[snapshot.instrument_id]
         self._played.add(name)
+        self._source_prices.setdefault(name, instrument.last_ticks)
         if name not in self._open:
             return None
         quotes, traded = {*quotes_of(snapshot, 1), *quotes_of(snapshot, -1)}, [price for price, _, _ in snapshot.trades]
@@ -193,7 +194,7 @@ class Reopening(Checker):
         for price, _, _ in snapshot.trades:
             if lower <= price <= upper:
                 self._source_prices[name] = price
-        if instrument.contested and name in self._source_prices:
+        if instrument.contested:
             bid = snapshot.bids[0][0] if snapshot.bids else lower
             ask = snapshot.asks[0][0] if snapshot.asks else upper
             self._prices[name].append(min(max(self._source_prices[name], bid), ask))

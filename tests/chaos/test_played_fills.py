@@ -185,6 +185,12 @@ def test_a_snapshot_that_the_instrument_ignores_ends_no_feed():
     assert found == []
 
 
+@pytest.mark.integration
+def test_a_market_that_has_never_traded_has_a_mark():
+    found, _ = check_seed(180_209)  # its first price fires a stop above a book that has only bids
+    assert found == []
+
+
 if __name__ == "__main__":
     total = Counter()
     for number in range(int(sys.argv[1]), int(sys.argv[2]) + 1):
