@@ -215,7 +215,7 @@ class Program(Record, frozen=True, gc=False, tag="program"):
     user: str = ""
     faults_min: int = 1
     limits: Mapping[str, float] = {}
-    wrong_positions: Mapping[str, tuple[int, int]] = {}  # the real and the written lots, if they never were equal
+    wrong_positions: Mapping[str, tuple[int, int]] = {}  # the real and the written lots, unless they stayed equal
     distinct_orders: bool = False
 
 

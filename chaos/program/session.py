@@ -281,8 +281,8 @@ async def _wait_for_records(user: TrioClient, account_id: str, path: Path, child
 async def _wait_for_positions(
     user: TrioClient, account_id: str, path: Path, child: process.Process
 ) -> dict[str, tuple[int, int]]:
-    """Wait until each of the program's positions has been equal to the exchange's. Return the real and the written lots
-    of those that never were. The last position alone would not do: it may lag, so an error of a few lots could hide.
+    """Wait until each of the program's positions has equalled the exchange's throughout a comparison. Return the real
+    and the written lots of the others. The last position alone would not do: it may lag, and so hide a small error.
     """
     wrong: dict[str, tuple[int, int]] = {}
     with suppress(own_records.Unreadable), trio.move_on_after(RECORDS_WAIT_S):
