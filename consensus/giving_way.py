@@ -15,7 +15,7 @@ from consensus.peers import Peer
 from consensus.poor_links import PoorLinks
 from consensus.ports import STALLED_S
 from consensus.slow_leader import SlowLeader
-from consensus.successors import Fault
+from consensus.successors import Fault, reported_faults
 
 if TYPE_CHECKING:
     from consensus.core import Core
@@ -93,10 +93,13 @@ class GivingWay:
         return catching_up > 0 and synced + catching_up >= core.peer_set.membership.quorum
 
     def _is_usable(self, now: float, peer: Peer) -> bool:
-        """Return True if this leader can get its entries to `peer` in time."""
+        """Return True if this leader can get its entries to `peer` in time, or if only that peer's disk prevents it."""
         if self._core.sending.occupies(peer) and self._core.health.is_disk_stalled():
             return False  # the snapshot that it needs is on this disk
-        answers = now - peer.progress.answered_at < self._config.election_max_ms / 1000
+        election_max_s = self._config.election_max_ms / 1000
+        if peer.is_reachable(now, election_max_s) and Fault.LOG_STALLED in reported_faults(peer):
+            return True  # it cannot store a new term, so it would not answer another leader either
+        answers = now - peer.progress.answered_at < election_max_s
         return answers and peer.round_trip.value < self._election_min_s
 
 

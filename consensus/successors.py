@@ -88,7 +88,7 @@ class Successors:
                 continue
             name = peer.member.name
             round_trip_s = min(self._round_trip_as_leader_s(peer), self._election_max_s)
-            faults = {*_reported_faults(peer), *self._log_faults(peer), *self._distance_faults(round_trip_s)}
+            faults = {*reported_faults(peer), *self._log_faults(peer), *self._distance_faults(round_trip_s)}
             if known is not None:
                 faults.update(known.get(name, ()))
             if name in closed:
@@ -143,7 +143,7 @@ class Successors:
         return inf if seconds is None else seconds
 
 
-def _reported_faults(peer: Peer) -> list[Fault]:
+def reported_faults(peer: Peer) -> list[Fault]:
     """Return the faults in a peer's last report, without those that only a later release knows."""
     report = peer.round_trip.report
     if report is None:

@@ -155,7 +155,9 @@ def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
     assert cluster.leader().term == cluster.term
 
 
-@pytest.mark.parametrize("seed", [184, 170776], ids=["queued heartbeats", "a snapshot from a slow disk"])
+@pytest.mark.parametrize(
+    "seed", [184, 170776, 180239], ids=["queued heartbeats", "a snapshot from a slow disk", "a hung and a slow disk"]
+)
 def test_commits_resume_in_random_runs_that_used_to_stall(seed):
     verdict = liveness.simulate(seed, Settings(3))
     assert verdict.faults["too little bandwidth"]
