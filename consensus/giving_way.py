@@ -97,10 +97,10 @@ class GivingWay:
         if self._core.sending.occupies(peer) and self._core.health.is_disk_stalled():
             return False  # the snapshot that it needs is on this disk
         election_max_s = self._config.election_max_ms / 1000
-        if peer.is_reachable(now, election_max_s) and Fault.LOG_STALLED in reported_faults(peer):
-            return True  # it cannot store a new term, so it would not answer another leader either
         answers = now - peer.progress.answered_at < election_max_s
-        return answers and peer.round_trip.value < self._election_min_s
+        # A voter whose disk hangs cannot store a new term, so it would not answer another leader either.
+        waits_for_disk = peer.is_reachable(now, election_max_s) and Fault.LOG_STALLED in reported_faults(peer)
+        return (answers or waits_for_disk) and peer.round_trip.value < self._election_min_s
 
 
 def log_handover(why: str, outcome: str | ConsensusError) -> None:

@@ -138,6 +138,17 @@ def test_a_leader_with_poor_links_to_a_minority_lets_its_majority_catch_up(start
     assert cluster.leader().term == cluster.term
 
 
+def test_a_slow_disk_on_the_follower_does_not_excuse_the_leaders_poor_link(start):
+    cluster = start()
+    far = return_behind(cluster, 2_500, 0.4, backlog=3 * BACKLOG)
+    cluster.set_round_trip(far.name, cluster.others[1], 0.001)
+    far.sync_s = 3.5
+    cluster.run(6.0)
+    cluster.processes[cluster.first].hung_until = inf
+    cluster.run(0.5)
+    cluster.await_commits(25.0, "nothing committed")
+
+
 def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
     cluster = start(**SHORT_LOG)
     far = return_behind(cluster, 50_000, 0.001, backlog=2_000_000, rate=inf)
