@@ -57,6 +57,7 @@ class Link:
     expected: bool = False  # an arrival is scheduled
     watched: bool = False
     recent: deque[bytes] = field(default_factory=lambda: deque(maxlen=_RECENT_FRAMES))
+    source_disk: str = ""  # the disk of the node that sent `recent`
     busy_until: float = 0.0  # when the bandwidth has sufficed for all frames so far
 
 
@@ -260,6 +261,9 @@ class Network:
         link.expected = link.watched = False
         link.size = 0
         link.busy_until = 0.0
+        if link.source_disk != source.config.me.disk:
+            link.source_disk = source.config.me.disk
+            link.recent.clear()  # a real connection belongs to one member, so it carries no frames of the one before
         self._repeat(link, self.conditions.duplicate)
         link.target_up = True
         target.link_changed(link.source, incoming=True)

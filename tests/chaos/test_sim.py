@@ -89,9 +89,10 @@ INJECTED = (
 #   30080    a member that lost power in the middle of an install was sent more than its window (seconds: 3);
 #            later, it accepted late chunks of the interrupted attempt
 #   566      a late acknowledgement of snapshot chunks reopened a finished transfer (five nodes)
+#   180336   the simulator repeated a lost disk's acknowledgements on the link of the node that replaced it
 @pytest.mark.parametrize(
     ("seed", "seconds", "nodes"),
-    [(10, 6.0, 3), (12, 6.0, 3), (33, 6.0, 3), (125, 6.0, 3), (30080, 3.0, 3), (566, 6.0, 5)],
+    [(10, 6.0, 3), (12, 6.0, 3), (33, 6.0, 3), (125, 6.0, 3), (30080, 3.0, 3), (566, 6.0, 5), (180336, 6.0, 3)],
 )
 def test_regression_seeds_pass(seed: int, seconds: float, nodes: int) -> None:
     run(range(seed, seed + 1), Settings(nodes=nodes, seconds=seconds))
