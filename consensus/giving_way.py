@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from consensus.config import ReplicaConfig
 from consensus.errors import ConsensusError, TransferRefused
+from consensus.lease import NEVER
 from consensus.log import entry
 from consensus.log.journal import Journal
 from consensus.peers import Peer
@@ -97,10 +98,12 @@ class GivingWay:
         if self._core.sending.occupies(peer) and self._core.health.is_disk_stalled():
             return False  # the snapshot that it needs is on this disk
         election_max_s = self._config.election_max_ms / 1000
-        answers = now - peer.progress.answered_at < election_max_s
-        # A voter whose disk hangs cannot store a new term, so it would not answer another leader either.
-        waits_for_disk = peer.is_reachable(now, election_max_s) and Fault.LOG_STALLED in reported_faults(peer)
-        return (answers or waits_for_disk) and peer.round_trip.value < self._election_min_s
+        if peer.progress.answered_at == NEVER:
+            # A voter whose disk hangs cannot store a new term, so it would not answer another leader either.
+            is_in_touch = peer.is_reachable(now, election_max_s) and Fault.LOG_STALLED in reported_faults(peer)
+        else:
+            is_in_touch = now - peer.progress.answered_at < election_max_s
+        return is_in_touch and peer.round_trip.value < self._election_min_s
 
 
 def log_handover(why: str, outcome: str | ConsensusError) -> None:

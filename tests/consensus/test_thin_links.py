@@ -7,6 +7,7 @@ import pytest
 
 from chaos.sim import liveness
 from chaos.sim.clock import snapshot_chunks
+from chaos.sim.network import Conditions
 from chaos.sim.sites import WRITE_TIMEOUT_S
 from chaos.sim.world import Settings
 from consensus.ports import Changed
@@ -147,6 +148,20 @@ def test_a_slow_disk_on_the_follower_does_not_excuse_the_leaders_poor_link(start
     cluster.processes[cluster.first].hung_until = inf
     cluster.run(0.5)
     cluster.await_commits(25.0, "nothing committed")
+
+
+@pytest.mark.parametrize("seed", [6, 9])
+def test_a_slow_disk_does_not_excuse_a_follower_that_stops_answering(start, seed):
+    cluster = start(seed=seed)
+    cluster.write_bytes = 2_500
+    slow = cluster.processes[cluster.others[0]]
+    slow.sync_s = 3.5
+    cluster.run(6.0)
+    # The link is thin in one direction only, so the follower's reports keep the round trip low.
+    cluster.network.routes[cluster.first, slow.name] = Conditions(0.005, bytes_per_s=500)
+    cluster.processes[cluster.first].hung_until = inf
+    cluster.run(0.5)
+    cluster.await_commits(20.0, "nothing committed")
 
 
 def test_a_member_can_be_removed_while_it_gets_a_snapshot(start):
