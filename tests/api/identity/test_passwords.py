@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import socket
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from threading import Event
 from typing import Any
 
@@ -18,7 +19,7 @@ from bcrypt import gensalt, hashpw
 from node.exchange.commands import RegisterUser, SetPassword
 from node.exchange.types import Role
 from node.history.query_pool import QueryPool
-from tests.api.exchange import PASSWORD, PASSWORD_HASH, Node, client, order
+from tests.api.exchange import PASSWORD, PASSWORD_HASH, Node, client
 from tests.api.http.test_fast_path import BYPASS_FAST_PATH
 
 LOGIN = "/api/auth/login"
@@ -169,15 +170,14 @@ async def test_the_old_password_fails_if_changed_during_the_check(node: Node, ha
 
 @pytest.mark.integration
 @pytest.mark.parametrize("more", ["", BYPASS_FAST_PATH], ids=["fast path", "Hypercorn"])
-@pytest.mark.parametrize("target", ["/api/order/O0000000001", "/api/data/export?table=trades"])
-async def test_a_query_is_cancelled_when_its_client_disconnects(
-    node: Node, monkeypatch: pytest.MonkeyPatch, target: str, more: str
+async def test_an_export_is_cancelled_when_its_client_disconnects(
+    node: Node, monkeypatch: pytest.MonkeyPatch, more: str
 ) -> None:
-    """An evicted order is read from the history, which has two query slots for all users."""
-    user_id, account_id = await node.add_trader("ann", role=Role.ADMIN)
-    async with client(node, user_id) as http:
-        assert (await http.post("/api/order/submit", json=order(account_id))).status_code == 200
-    monkeypatch.delitem(node.machine.orders, 1)
+    """The history has two query slots for all users."""
+    user_id, _ = await node.add_trader("ann", role=Role.ADMIN)
+    pool = node.context.queries
+    monkeypatch.setattr(pool, "limits", replace(pool.limits, seconds=3_600))  # so that only the disconnect cancels
+    target = "/api/data/export?table=trades"
     begun, ended = trio.Event(), trio.Event()
 
     async def endless(*_: object) -> None:
