@@ -79,6 +79,7 @@ def test_the_manual_builds_with_the_python_reference_and_loads_nothing_from_othe
     assert [file for file in files if remote.search(file.read_text("utf-8"))] == []
 
 
+@pytest.mark.slow
 def test_broken_links_and_pages_outside_the_index_fail_the_build(tmp_path: Path) -> None:
     pages = {
         "README.md": "# Index\n\n## Guides\n\n* [Guide](guide.md)\n",
@@ -91,6 +92,7 @@ def test_broken_links_and_pages_outside_the_index_fail_the_build(tmp_path: Path)
         assert fault in result.stderr
 
 
+@pytest.mark.slow
 def test_search_finds_english_and_chinese_words(tmp_path: Path) -> None:
     chromium = shutil.which("chromium")
     require(chromium, "install chromium")

@@ -131,7 +131,8 @@ def compare_runs(file, seed, **options):
         assert trades[:4] == [(OLD, "BUY"), (OLD, "SELL"), (NEW, "BUY"), (NEW, "SELL")]
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SEEDS)])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, *SEEDS])
 def test_the_breakout_of_the_guide_trades_alike_with_and_without_restarts(tmp_path, seed):
     guide = (ROOT / "docs/backtest.md").read_text("utf-8")
     (program,) = re.findall(r"# breakout.py\n(.*?)```", guide, re.DOTALL)

@@ -67,7 +67,7 @@ def test_every_alert_has_a_cause() -> None:
     assert set().union(*(fires for fires, _ in CAUSES)) == set(alerts())
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 async def test_each_fault_triggers_exactly_its_alerts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     promtool()  # skip early if it is missing

@@ -140,7 +140,8 @@ def compare(old, new, parts, steps, story):
         old.wait_for_timeout(200)
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 6))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 6))
 def test_an_open_tab_equals_a_new_one(market, open_page, seed):
     chance = random.Random(seed)
     steps = Steps(market, chance)

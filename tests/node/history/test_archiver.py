@@ -378,7 +378,7 @@ async def test_a_worker_imports_nothing_from_the_working_directory(tmp_path, mon
         assert await built.rows("trades") == []
 
 
-@pytest.mark.integration
+@pytest.mark.slow
 async def test_a_million_fills_are_exported_within_the_shipped_memory(tmp_path, monkeypatch) -> None:
     monkeypatch.setattr("node.history.query_pool.QueryProcess.start", start_worker)
     fills = BY_NAME["fills"]

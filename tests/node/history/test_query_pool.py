@@ -113,6 +113,7 @@ async def test_a_query_over_the_memory_limit_is_killed_and_the_next_one_succeeds
         assert await built.count() == (40_000, 4_000)
 
 
+@pytest.mark.slow
 async def test_a_query_estimated_over_the_memory_limit_is_refused_early(tmp_path: Path) -> None:
     async with site(tmp_path, memory_bytes=300 * 1024 * 1024) as built:
         for index in range(1, 251):

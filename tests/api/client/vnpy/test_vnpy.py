@@ -74,6 +74,7 @@ def test_the_gateway_trades_in_the_vnpy_engine(tmp_path: Path) -> None:
     run_with(PACKAGES, tmp_path, "vnpy_gateway.py gateway_outcomes.py")
 
 
+@pytest.mark.slow
 def test_stock_strategies_agree_with_the_exchange(tmp_path: Path, tqsdk_python: Path) -> None:  # noqa: F811
     run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "strategy_engines.py", f"TQSDK={tqsdk_python}")
 

@@ -135,7 +135,8 @@ class Zinc:
 
 
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(20))
 async def test_closed_bars_never_change(tmp_path, monkeypatch, seed):
     rng = random.Random(seed)
     start_ns = moment(day_number(FIRST_DAY), rng.randrange(9 * 3_600, 10 * 3_600))

@@ -104,7 +104,8 @@ async def trade_for_days(market, rng, count):
     return trades
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(8))
 async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
     monkeypatch.setattr(history, "BATCH_DAYS_MAX", 3)
     rng = random.Random(seed)

@@ -37,7 +37,7 @@ def check(bars, trades, seconds):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("name", [COPPER, INDEX])
+@pytest.mark.parametrize("name", [COPPER, pytest.param(INDEX, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
 async def test_a_settlement_splits_a_bar_once(node, monkeypatch, name, seed):
     monkeypatch.setattr(main_contracts, "POLL_S", 0.01)
