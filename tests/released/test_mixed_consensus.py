@@ -44,6 +44,9 @@ async def test_orders_and_snapshots_under_an_old_and_a_new_leader(tmp_path: Path
                     assert all(result.status == "Accepted" for result in await socket.submit_many([order] * 300))
             assert (await client.orders(account.account_id, alive=True)).total == 3 * 330
         with trio.fail_after(TIMEOUT_S):
+            # The snapshot is written in the background.
+            while "wrote a snapshot" not in cluster.log_path("n2").read_text():  # noqa: ASYNC110
+                await trio.sleep(0.1)
             while True:
                 views = (await poller.look()).views
                 if len(views) == 3 and len({view.applied_index for view in views}) == 1:
@@ -51,5 +54,4 @@ async def test_orders_and_snapshots_under_an_old_and_a_new_leader(tmp_path: Path
                 await trio.sleep(0.1)
         assert len({view.state_hash for view in views}) == 1
         assert [view.release == RELEASE for view in views] == [True, False, False]
-        assert "wrote a snapshot" in cluster.log_path("n2").read_text()
         assert "dropping the link from" not in cluster.log_path("n1").read_text()
