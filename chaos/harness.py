@@ -31,6 +31,7 @@ from node.config import default as config_default
 from node.config.loader import ClusterConfig, tables_of
 from node.local.cluster import Launch, LocalCluster, loopback_nodes
 from node.observability.cluster_status import Overview, StatusPoller
+from storage.release import RELEASE
 
 READY_TIMEOUT_S: Final = 120.0  # generous, because a shared machine may be slow
 LEADER_TIMEOUT_S: Final = 20.0
@@ -223,7 +224,8 @@ def require(means: Mapping[str, Capability], needs: Collection[str]) -> None:
 
 def _unpacked(into: Path) -> dict[str, Path]:
     """Extract the source of each earlier qaexchange release from git, and return them oldest first."""
-    return {version: released.unpack(version, into) for version in released.versions()}
+    earlier = [version for version in released.versions() if version != RELEASE]  # that one runs from the checkout
+    return {version: released.unpack(version, into) for version in earlier}
 
 
 @asynccontextmanager

@@ -1,4 +1,4 @@
-"""Error messages when earlier releases are unavailable."""
+"""Which earlier releases a chaos run gets, and the error messages when they are unavailable."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from chaos import released
+from chaos import harness, released
+from storage.release import RELEASE
 
 pytestmark = pytest.mark.integration
 
@@ -29,3 +30,9 @@ def test_shallow_clone_error_suggests_unshallow(tmp_path: Path, monkeypatch: pyt
     assert released.why_not().endswith("run `git fetch --unshallow` to get the whole history")
     with pytest.raises(released.NoRelease):
         released.unpack(released.versions()[0], tmp_path)
+
+
+def test_a_recording_of_this_release_does_not_replace_the_checkout(tmp_path, monkeypatch):
+    monkeypatch.setattr(released, "versions", lambda: ["0.9.0", RELEASE])
+    monkeypatch.setattr(released, "unpack", lambda version, into: into / version)
+    assert list(harness._unpacked(tmp_path)) == ["0.9.0"]
