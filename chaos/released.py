@@ -26,7 +26,7 @@ class NoRelease(Exception):
 
 
 def versions() -> list[str]:
-    """Return the version numbers of the earlier qaexchange releases, oldest first."""
+    """Return the versions of the recorded releases, oldest first. The last may be the current one."""
     found = [path.parent.name for path in NAMED.glob("*/COMMIT")]
     return sorted(found, key=lambda version: [int(part) for part in version.split(".")])
 
