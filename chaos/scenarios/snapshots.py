@@ -34,7 +34,7 @@ class KillWhileInstalling:
                 await trio.sleep(0.0005)
             harness.cluster.kill(self.target)
             return
-        raise NotInjected(f"{self.target} was sent no snapshot within {INSTALL_TIMEOUT_S:g} s")
+        raise NotInjected(f"{self.target} was not seen receiving a snapshot within {INSTALL_TIMEOUT_S:g} s")
 
     async def verify(self, harness: Harness) -> str:
         """Confirm that the node was killed before it had installed the incoming snapshot."""
