@@ -136,6 +136,7 @@ class Harness:
             front_doors=self._api_urls(),
             ends=str(self.end_path(name)),
             syncs=str(self.syncs_path(name)),
+            installs=str(self.installs_path(name)),
             bug=bug,
         )
         environ[CONTROL_VARIABLE] = msgspec.json.encode(steering).decode()
@@ -158,6 +159,10 @@ class Harness:
     def syncs_path(self, node: str) -> Path:
         """Return the path of the file that tells a node to hold its syncs back (`chaos.node`)."""
         return self.config.data_dir / f"{node}-syncs.held"
+
+    def installs_path(self, node: str) -> Path:
+        """Return the path of the file that tells a node not to install a received snapshot yet (`chaos.node`)."""
+        return self.config.data_dir / f"{node}-installs.held"
 
     def clock_path(self, node: str) -> Path:
         """Return the path of the node's clock offset file (`chaos.clocks`)."""

@@ -4,7 +4,7 @@ As configured by `chaos.node_control`, the node can:
 
 * connect to its peers through TCP proxies (`chaos.tcp_proxy`);
 * kill itself at a failpoint named in a control file;
-* hold its syncs back while another control file exists;
+* hold back its syncs, or the install of a received snapshot, while other control files exist;
 * run with a planted bug that the checkers must find.
 
 The product never imports this module.
@@ -43,6 +43,7 @@ from consensus.raft import Raft
 from node.cli import main
 from node.config.loader import NodeConfig
 from node.tasks.health import api_handover
+from storage.snapshot_store import Incoming
 from storage.wal import SyncJob
 
 
@@ -64,8 +65,9 @@ def patched(steering: NodeControl) -> Iterator[None]:
             _Failpoints(Path(steering.ends)).patch(patches)
         if steering.syncs:
             for name in ("fsync", "fdatasync"):
-                held = partial(_held_sync, Path(steering.syncs), getattr(os, name))
-                patches.enter_context(mock.patch.object(os, name, held))
+                patches.enter_context(_hold(os, name, Path(steering.syncs)))
+        if steering.installs:
+            patches.enter_context(_hold(Incoming, "finish", Path(steering.installs)))
         if steering.bug:
             _plant(steering.bug, patches)
         yield
@@ -83,13 +85,18 @@ def _plant(bug: str, patches: ExitStack) -> None:
     patches.enter_context(mutations.named(bug).plant())
 
 
-def _held_sync(control: Path, sync: Callable[[int], None], descriptor: int) -> None:
-    """Sync a file after the delay that the `control` file gives, or as soon as that file is gone."""
-    began = time.monotonic()
-    while time.monotonic() - began < _delay_s(control):
-        control.with_suffix(REACHED).touch()
-        time.sleep(0.02)
-    sync(descriptor)
+def _hold(owner: object, name: str, control: Path) -> AbstractContextManager[Any]:
+    """Delay each call of a function by the seconds that the `control` file gives, or until that file is gone."""
+    original = getattr(owner, name)
+
+    def held(*arguments: Any) -> Any:
+        began = time.monotonic()
+        while time.monotonic() - began < _delay_s(control):
+            control.with_suffix(REACHED).touch()
+            time.sleep(0.02)
+        return original(*arguments)
+
+    return mock.patch.object(owner, name, held)
 
 
 def _delay_s(control: Path) -> float:

@@ -26,4 +26,5 @@ class NodeControl(msgspec.Struct, frozen=True, kw_only=True):
     front_doors: dict[str, str] = {}  # node → the URL to redirect clients to
     ends: str = ""  # path of the failpoint control file
     syncs: str = ""  # path of the file that, while it exists, gives the seconds by which each sync is delayed
+    installs: str = ""  # path of such a file for the install of a received snapshot
     bug: str = ""  # name of a bug in `chaos.sim.mutations`

@@ -65,9 +65,12 @@ async def fall_behind(stage: ScenarioContext, node: str) -> None:
 
 async def crash_while_installing(stage: ScenarioContext) -> None:
     follower = await stage.rig.follower()
+    hold = stage.rig.installs_path(follower)
     async with stage.fault(Kill(follower)):
         await fall_behind(stage, follower)
+        hold.write_text("inf", "utf-8")  # or the node could install a small snapshot before the kill
     async with stage.fault(KillWhileInstalling(follower)):
+        hold.unlink()
         await stage.trade(0.2)
     await stage.settle()
 
@@ -87,6 +90,7 @@ SCENARIOS = (
         "crash while a snapshot is installed",
         "A lagging node is killed while it receives a snapshot.",
         crash_while_installing,
+        needs=frozenset({"failpoints"}),
         overrides=SHORT_LOGS,
     ),
     Scenario(

@@ -22,6 +22,7 @@ from chaos.scenarios import CATALOGUE, Scenario
 from chaos.scenarios.failover import repeated_failover
 from chaos.scenarios.members import remove_the_leader
 from chaos.scenarios.scenario import together
+from chaos.scenarios.snapshots import KillWhileInstalling
 from chaos.verdict import Verdict, judge
 from node.config import default
 from node.config.loader import load_config
@@ -69,6 +70,20 @@ def test_smoke_scenarios_pass(ids: str, tmp_path: Path) -> None:
 @pytest.mark.timeout(300)
 def test_clients_trade_on_when_the_node_that_signed_their_tokens_is_removed(tmp_path: Path) -> None:
     verdict = verdict_of(replace(CATALOGUE["S18"], script=remove_the_leader), tmp_path / "run")
+    assert verdict.violations == []
+    assert verdict.passed, verdict.notes
+
+
+@pytest.mark.timeout(300)
+def test_slow_harness_still_kills_the_node_before_it_installs_its_snapshot(tmp_path, monkeypatch) -> None:
+    inject = KillWhileInstalling.inject
+
+    async def inject_late(fault, harness):
+        await trio.sleep(5)  # enough for the node to start and to install a snapshot
+        await inject(fault, harness)
+
+    monkeypatch.setattr(KillWhileInstalling, "inject", inject_late)
+    verdict = verdict_of(CATALOGUE["S21"], tmp_path / "run")
     assert verdict.violations == []
     assert verdict.passed, verdict.notes
 
