@@ -16,7 +16,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final, Self, get_args
 
 import msgspec
 import trio
@@ -25,7 +25,7 @@ from chaos import clocks, released
 from chaos.capabilities import Capability, CapabilityMissing, detect, why_unavailable
 from chaos.disk.mount import MountedDisk
 from chaos.network import OUTSIDE, Network
-from chaos.node_control import CONTROL_VARIABLE, NodeControl
+from chaos.node_control import CONTROL_VARIABLE, NodeControl, SnapshotStep
 from chaos.tcp_proxy import LOOPBACK, TcpProxy
 from node.config import default as config_default
 from node.config.loader import ClusterConfig, tables_of
@@ -136,7 +136,7 @@ class Harness:
             front_doors=self._api_urls(),
             ends=str(self.end_path(name)),
             syncs=str(self.syncs_path(name)),
-            installs=str(self.installs_path(name)),
+            holds={step: str(self.hold_path(name, step)) for step in get_args(SnapshotStep)},
             bug=bug,
         )
         environ[CONTROL_VARIABLE] = msgspec.json.encode(steering).decode()
@@ -160,9 +160,9 @@ class Harness:
         """Return the path of the file that tells a node to hold its syncs back (`chaos.node`)."""
         return self.config.data_dir / f"{node}-syncs.held"
 
-    def installs_path(self, node: str) -> Path:
-        """Return the path of the file that tells a node not to install a received snapshot yet (`chaos.node`)."""
-        return self.config.data_dir / f"{node}-installs.held"
+    def hold_path(self, node: str, step: SnapshotStep) -> Path:
+        """Return the path of the file that tells a node to hold back a step of its snapshots (`chaos.node`)."""
+        return self.config.data_dir / f"{node}-{step}.held"
 
     def clock_path(self, node: str) -> Path:
         """Return the path of the node's clock offset file (`chaos.clocks`)."""

@@ -4,7 +4,7 @@ As configured by `chaos.node_control`, the node can:
 
 * connect to its peers through TCP proxies (`chaos.tcp_proxy`);
 * kill itself at a failpoint named in a control file;
-* hold back its syncs, or the install of a received snapshot, while other control files exist;
+* hold back its syncs, or the writing or install of a snapshot, while other control files exist;
 * run with a planted bug that the checkers must find.
 
 The product never imports this module.
@@ -16,16 +16,16 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 from unittest import mock
 
 import msgspec
 
-from chaos.node_control import CONTROL_VARIABLE, REACHED, NodeControl, Point
+from chaos.node_control import CONTROL_VARIABLE, REACHED, NodeControl, Point, SnapshotStep
 from node.native import loader as native_loader
 
 if __name__ == "__main__":
@@ -42,9 +42,15 @@ from consensus.network.links import Links
 from consensus.raft import Raft
 from node.cli import main
 from node.config.loader import NodeConfig
+from node.snapshots import writer
 from node.tasks.health import api_handover
 from storage.snapshot_store import Incoming
 from storage.wal import SyncJob
+
+_HELD_FUNCTIONS: Final[Mapping[SnapshotStep, tuple[object, str]]] = {
+    "write": (writer, "_written"),
+    "install": (Incoming, "finish"),
+}
 
 
 @contextmanager
@@ -66,8 +72,9 @@ def patched(steering: NodeControl) -> Iterator[None]:
         if steering.syncs:
             for name in ("fsync", "fdatasync"):
                 patches.enter_context(_hold(os, name, Path(steering.syncs)))
-        if steering.installs:
-            patches.enter_context(_hold(Incoming, "finish", Path(steering.installs)))
+        for step, control in steering.holds.items():
+            owner, name = _HELD_FUNCTIONS[step]
+            patches.enter_context(_hold(owner, name, Path(control)))
         if steering.bug:
             _plant(steering.bug, patches)
         yield

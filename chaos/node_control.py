@@ -18,6 +18,12 @@ Point = Literal[
 ]
 POINTS: Final[tuple[Point, ...]] = get_args(Point)
 
+# Steps that end too quickly for the harness to meet them, unless the node holds them back.
+SnapshotStep = Literal[
+    "write",  # the forked child has raised its OOM score, and has written nothing yet
+    "install",  # received in full, not yet synced or renamed
+]
+
 
 class NodeControl(msgspec.Struct, frozen=True, kw_only=True):
     """Test settings for one node process."""
@@ -26,5 +32,5 @@ class NodeControl(msgspec.Struct, frozen=True, kw_only=True):
     front_doors: dict[str, str] = {}  # node → the URL to redirect clients to
     ends: str = ""  # path of the failpoint control file
     syncs: str = ""  # path of the file that, while it exists, gives the seconds by which each sync is delayed
-    installs: str = ""  # path of such a file for the install of a received snapshot
+    holds: dict[SnapshotStep, str] = {}  # path of such a file for each of these steps
     bug: str = ""  # name of a bug in `chaos.sim.mutations`

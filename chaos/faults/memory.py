@@ -23,9 +23,9 @@ class OutOfMemory:
     """A fault that kills a process with SIGKILL once the memory of the node and its children has grown by `more_bytes`.
     Shared pages count once per process.
 
-    The victim has the highest `oom_score`; during a snapshot, that is the child writing it. This works like a
-    user-space OOM killer (systemd-oomd, earlyoom). The kernel's would need a memory cgroup, which this process does not
-    own.
+    The victim has the highest `oom_score`. During a snapshot, that is the child writing it, once the child has raised
+    its score. This works like a user-space OOM killer (systemd-oomd, earlyoom). The kernel's would need a memory
+    cgroup, which this process does not own.
     """
 
     target: str

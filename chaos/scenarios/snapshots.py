@@ -65,7 +65,7 @@ async def fall_behind(stage: ScenarioContext, node: str) -> None:
 
 async def crash_while_installing(stage: ScenarioContext) -> None:
     follower = await stage.rig.follower()
-    hold = stage.rig.installs_path(follower)
+    hold = stage.rig.hold_path(follower, "install")
     async with stage.fault(Kill(follower)):
         await fall_behind(stage, follower)
         hold.write_text("inf", "utf-8")  # or the node could install a small snapshot before the kill

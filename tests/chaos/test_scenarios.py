@@ -89,6 +89,15 @@ def test_slow_harness_still_kills_the_node_before_it_installs_its_snapshot(tmp_p
 
 
 @pytest.mark.timeout(300)
+def test_out_of_memory_kills_the_process_that_writes_a_snapshot(tmp_path) -> None:
+    verdict = verdict_of(CATALOGUE["S20"], tmp_path / "run")
+    assert verdict.violations == []
+    assert verdict.passed, verdict.notes
+    logs = "".join(path.read_text("utf-8") for path in (tmp_path / "run").rglob("*.log"))
+    assert "was killed by SIGKILL before the snapshot was complete" in logs
+
+
+@pytest.mark.timeout(300)
 async def test_attach_checks_a_running_cluster(tmp_path: Path) -> None:
     async with LocalCluster.temporary(tmp_path / "cluster", **trading_terms()) as cluster:
         await cluster.wait_until_ready(60)
