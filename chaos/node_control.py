@@ -20,7 +20,7 @@ POINTS: Final[tuple[Point, ...]] = get_args(Point)
 
 # Steps that end too quickly for the harness to meet them, unless the node holds them back.
 SnapshotStep = Literal[
-    "write",  # the forked child has raised its OOM score, and has written nothing yet
+    "write",  # the forked child has raised its OOM score, and has not written the state yet
     "install",  # received in full, not yet synced or renamed
 ]
 

@@ -33,7 +33,7 @@ async def run_out_of_memory(stage: ScenarioContext) -> None:
     leader = await stage.rig.leader()
     hold = stage.rig.hold_path(leader, "write")
     await _hold_next_snapshot(stage, hold)
-    async with stage.fault(OutOfMemory(leader, 0)):
+    async with stage.fault(OutOfMemory(leader, -FORK_BYTES)):  # the child has already exceeded this limit
         hold.unlink()
         await stage.trade()
     await stage.settle()

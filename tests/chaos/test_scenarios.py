@@ -14,9 +14,9 @@ import trio
 
 from chaos.backups import fetch_logs
 from chaos.capabilities import detect
-from chaos.directory import LOG
+from chaos.directory import HISTORY, LOG
 from chaos.harness import trading_terms
-from chaos.history import AnyRecord, Seen
+from chaos.history import AnyRecord, Fault, Seen, read
 from chaos.run import RunOptions, run_on_cluster, run_scenario
 from chaos.scenarios import CATALOGUE, Scenario
 from chaos.scenarios.failover import repeated_failover
@@ -93,6 +93,9 @@ def test_out_of_memory_kills_the_process_that_writes_a_snapshot(tmp_path) -> Non
     verdict = verdict_of(CATALOGUE["S20"], tmp_path / "run")
     assert verdict.violations == []
     assert verdict.passed, verdict.notes
+    faults = [record for _, record in read(tmp_path / "run" / HISTORY) if isinstance(record, Fault)]
+    _, second_kill = [fault.detail for fault in faults if fault.phase == "verified"]
+    assert "a child of" in second_kill
     logs = "".join(path.read_text("utf-8") for path in (tmp_path / "run").rglob("*.log"))
     assert "was killed by SIGKILL before the snapshot was complete" in logs
 
