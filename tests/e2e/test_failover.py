@@ -201,7 +201,7 @@ async def test_node_behind_the_retained_log_receives_a_snapshot_and_rejoins(
             cluster.kill(away.name)
             with trio.fail_after(100):
                 # Wait for two snapshots past the stopped node's index; the log before the older one is then deleted.
-                while any(_oldest_snapshot(cluster.config.node_dir(node.name)) < lacking + 20 for node in running):
+                while any(oldest_snapshot(cluster.config.node_dir(node.name)) < lacking + 20 for node in running):
                     await orders(10)
                     await trio.sleep(0.05)
             await trio.sleep(0.5)  # the nodes trim their logs up to the index that the leader announced
@@ -216,7 +216,7 @@ async def test_node_behind_the_retained_log_receives_a_snapshot_and_rejoins(
             assert "restarting from the leader's snapshot" in log
 
 
-def _oldest_snapshot(directory: Path) -> int:
+def oldest_snapshot(directory: Path) -> int:
     """Return the index of the older of two snapshots, or 0 if there are fewer than two."""
     names = sorted(path.name for path in (directory / "snapshots").glob("*.snapshot"))
     return int(names[-2].partition("-")[0]) if len(names) >= 2 else 0

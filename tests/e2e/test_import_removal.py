@@ -15,6 +15,7 @@ from node.security.secrets import ADMIN_USERNAME
 from qaexchange import TrioClient
 from tests.api.diff.market_data.test_imported_history import past
 from tests.e2e.test_backup import COPPER, administrator, moved, run, urls  # noqa: F401 (a fixture)
+from tests.e2e.test_failover import oldest_snapshot
 from tests.raft_timings import RELAXED_TIMINGS
 
 pytestmark = pytest.mark.slow
@@ -60,8 +61,12 @@ async def test_removed_history_never_returns(
                 await admin.import_bars(**past(COPPER, day, 60_000, 1))
             await cluster.stop(absent)
             assert (await admin.remove_import(COPPER, first_day=20200103)).days_removed == 2
-            for _ in range(100):  # the absent node will need a snapshot
-                await admin.import_bars(**past(COPPER, 20200103, 61_000, 1))
+            removal = (await admin.cluster())["commit_index"]
+            running = [config.node_dir(node.name) for node in config.nodes if node.name != absent]
+            with trio.fail_after(120):
+                # The absent node will need a snapshot once the others have two that are later than the removal.
+                while any(oldest_snapshot(directory) <= removal for directory in running):
+                    await admin.import_bars(**past(COPPER, 20200103, 61_000, 1))
         with trio.fail_after(120):
             while not [*config.node_dir(leader.node).rglob("klines/1.parquet")]:  # noqa: ASYNC110 (another process)
                 await trio.sleep(0.2)
