@@ -29,6 +29,8 @@ async def every_node_has(config: ClusterConfig, password: str, closes: list[int]
         httpx.AsyncClient(trust_env=False, verify=False, timeout=60) as http,
     ):
         headers = {"Authorization": f"Bearer {(await client.login(ADMIN_USERNAME, password)).token}"}
+        # A restarted node answers stale reads from its old state until it has installed the snapshot.
+        applied = (await client.cluster())["applied_index"]
         for url in urls(config):
             with trio.fail_after(120):
                 while True:
@@ -38,7 +40,8 @@ async def every_node_has(config: ClusterConfig, password: str, closes: list[int]
                     except httpx.TransportError:  # it is starting
                         pass
                     else:
-                        if answer.is_success and not answer.json()["data"]["gaps"]:
+                        result = answer.json()["data"] if answer.is_success else None
+                        if result and result["log_index"] >= applied and not result["gaps"]:
                             break
                     await trio.sleep(0.2)
             assert answer.json()["data"]["data"] == [[close] for close in closes], url
