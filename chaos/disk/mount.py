@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import os
+import select
 import shutil
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from chaos.privileges import NEEDS_ROOT, is_privileged
 
 MOUNT_TIMEOUT_S: Final = 30.0
 END_TIMEOUT_S: Final = 30.0
+ANSWER_TIMEOUT_S: Final = 30.0
 
 
 class DiskError(Exception):
@@ -124,7 +126,8 @@ class MountedDisk:
             process.wait(END_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
-            process.wait()
+            with suppress(subprocess.TimeoutExpired):  # it is stuck in the kernel, on the real disk
+                process.wait(END_TIMEOUT_S)
         process.stdout.close()
         _unmount(self.mountpoint)  # a killed server leaves a mount that cannot be detected
 
@@ -135,6 +138,14 @@ class MountedDisk:
 
     def _answer(self, process: subprocess.Popen[bytes]) -> Evidence:
         assert process.stdout is not None
+        poll = select.poll()
+        poll.register(process.stdout, select.POLLIN)
+        if not poll.poll(1000 * ANSWER_TIMEOUT_S):
+            process.kill()  # which also releases the processes that wait for the disk
+            raise DiskError(
+                f"{self.mountpoint}: the FUSE disk did not respond within {ANSWER_TIMEOUT_S:g} s; see "
+                f"{self._behind / 'filesystem.log'}"
+            )
         line = process.stdout.readline()
         if not line:
             raise DiskError(
@@ -145,4 +156,9 @@ class MountedDisk:
 
 
 def _unmount(mountpoint: Path) -> None:
-    subprocess.run(["umount", "--lazy", mountpoint], check=False, capture_output=True)  # noqa: S603, S607
+    """Unmount a FUSE disk. `--force` ends its server even if a file is open, or another mount namespace has a copy."""
+    command = ["umount", "--force", "--lazy", str(mountpoint)]
+    try:
+        subprocess.run(command, check=False, capture_output=True, timeout=END_TIMEOUT_S)  # noqa: S603
+    except subprocess.TimeoutExpired:
+        raise DiskError(f"{mountpoint}: the FUSE disk could not be unmounted within {END_TIMEOUT_S:g} s") from None

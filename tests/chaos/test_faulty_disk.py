@@ -191,3 +191,22 @@ def test_killed_server_leaves_no_mount(disk: MountedDisk) -> None:
     disk.close()
     assert str(disk.mountpoint) not in Path("/proc/mounts").read_text("utf-8")
     assert (disk.mountpoint / "old").read_bytes() == b"old"
+
+
+def test_power_loss_does_not_wait_for_another_mount_namespace(disk: MountedDisk) -> None:
+    (disk.mountpoint / "old").write_bytes(b"not synced")
+    command = ["unshare", "--mount", "sh", "-c", "echo ready; read -r _"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"ready\n"
+        assert disk.lose_power().pages_lost == 1
+    disk.mount()
+    assert (disk.mountpoint / "old").read_bytes() == b"old"
+
+
+def test_a_silent_server_causes_an_error(disk: MountedDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mount, "ANSWER_TIMEOUT_S", 0.2)
+    pid = process_of(disk)
+    os.kill(pid, signal.SIGSTOP)
+    os.waitid(os.P_PID, pid, os.WSTOPPED)
+    with pytest.raises(DiskError, match=r"did not respond within 0\.2 s"):
+        disk.lose_power()
