@@ -18,6 +18,7 @@ from rich.text import Text
 from chaos import directory, history, verdict
 from chaos.checkers.program import ProgramVerdict
 from chaos.directory import Outcome
+from chaos.guarantees import Tested, tested
 from chaos.history import THE_PROGRAM, AnyRecord, Done, Fault, HistoryError, Note
 from chaos.junit import junit
 from chaos.report import Report, title
@@ -61,8 +62,10 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
     for one in made.runs:
         if one.outcome in ("failed", "invalid"):
             _print(console, "", f"  {one.outcome}; reproduce with: {one.run.command}")
+    if len(made.runs) > 1:
+        _print_tested(made.tested, "they", console)
     if made.silences:
-        _print(console, "outage after a fault of the leader (the longest time without an acknowledgement):")
+        _print(console, "failover time, of the faults that hit a healthy cluster's leader and overlapped no other:")
     for kind in made.silences:
         _print(console, "", f"  {kind.name}: {kind.summary()}")
     _print(console, "", f"{to / directory.PAGE}")
@@ -70,7 +73,7 @@ def run(scenarios: Sequence[Scenario], seed: int, to: Path, options: RunOptions,
 
 
 def exit_status(outcomes: Collection[Outcome]) -> int:
-    """Return 0 if all guarantees held, 1 if one was violated, or 2 if a run was invalid or none passed."""
+    """Return 0 if no run found a violation, 1 if one did, or 2 if a run was invalid or none passed."""
     if "failed" in outcomes:
         return 1
     return 0 if "passed" in outcomes and "invalid" not in outcomes else 2
@@ -120,40 +123,54 @@ def judge(place: Path, console: Console) -> Outcome:
             result.write(place)
         except HistoryError as error:  # the process was killed while writing the history
             reason = f"{reason}; {error}"
-    outcome, of_program = directory.exchange_outcome(ended, result), directory.program_outcome(ended, result)
+    of_program = directory.program_outcome(ended, result)
+    if result is not None and result.program is not None and of_program is not None:
+        caveat = directory.caveat([result]) if of_program == "passed" else ""
+        _print(console, f"  the program: [{_STYLES[of_program]}]{of_program}[/]", caveat)
+        _print_program(result.program, place / directory.PROGRAM_OUTPUT, console)
+    outcome = directory.exchange_outcome(ended, result)
     _print(
         console,
         f"  {'the exchange: ' if of_program else ''}[{_STYLES[outcome]}]{outcome}[/]",
         f": {reason}" if reason else "",
     )
-    if result is None:
-        warning = directory.starvation(ended, None)
-        if warning:
-            _print(console, "", f"  {warning}")
-    else:
-        is_brief = of_program is not None and outcome == "passed"
-        if not is_brief:
-            acknowledged = result.figures.get("commands acknowledged", verdict.Figure(0)).value
-            _print(console, "", f"  {acknowledged:,.0f} commands acknowledged in {ended.seconds:.0f} s")
-        for note in result.notes:
-            _print(console, "", f"  {note}")
-        _print_outages(place, console, has_program=of_program is not None)
-        if result.outage is not None and result.outage.longest is not None:
-            failed = "FAILED: " if directory.exceeds_max_outage(ended, result) else ""
-            _print(console, "", f"  {failed}{result.outage.text}")
-        missed = [name for name in result.not_run if name not in ended.unused_checks]
-        if missed and not is_brief:
-            _print(console, "", f"  checks not run, for lack of evidence: {'; '.join(map(title, missed))}")
-        for violation in result.violations[:VIOLATIONS_PRINTED]:
-            where = f" (history, line {', '.join(map(str, violation.lines))})" if violation.lines else ""
-            _print(console, "", f"  VIOLATION ({title(violation.judge)}): {violation.message}{where}")
-        if len(result.violations) > VIOLATIONS_PRINTED:
-            _print(console, "", f"  and {len(result.violations) - VIOLATIONS_PRINTED} more")
-        if result.program is not None and of_program is not None:
-            caveat = directory.caveat([result]) if of_program == "passed" else ""
-            _print(console, f"  the program: [{_STYLES[of_program]}]{of_program}[/]", caveat)
-            _print_program(result.program, place / directory.PROGRAM_OUTPUT, console)
+    if result is not None:
+        _print_exchange(place, ended, result, console)
+    warning = directory.starvation(ended, result)
+    if warning:
+        _print(console, "", f"  {warning}")
     return directory.outcome(ended, result)
+
+
+def _print_exchange(place: Path, ended: directory.Run, result: verdict.Verdict, console: Console) -> None:
+    has_program = result.program is not None
+    is_brief = has_program and directory.exchange_outcome(ended, result) == "passed"
+    if not is_brief:
+        acknowledged = result.figures.get("commands acknowledged", verdict.Figure(0)).value
+        _print(console, "", f"  {acknowledged:,.0f} commands acknowledged in {ended.seconds:.0f} s")
+    for note in result.notes:
+        if note != directory.starvation(ended, result):  # which comes last, after any violation
+            _print(console, "", f"  {note}")
+    _print_outages(place, console, has_program=has_program)
+    if result.outage_text:
+        failed = "FAILED: " if directory.exceeds_max_outage(ended, result) else ""
+        _print(console, "", f"  {failed}{result.outage_text}")
+    _print_tested(tested([result.tested]), "this run", console)
+    missed = [name for name in result.not_run if name not in ended.unused_checks]
+    if missed and not is_brief:
+        _print(console, "", f"  checks not run, for lack of evidence: {'; '.join(map(title, missed))}")
+    for violation in result.violations[:VIOLATIONS_PRINTED]:
+        where = f" (history, line {', '.join(map(str, violation.lines))})" if violation.lines else ""
+        _print(console, "", f"  VIOLATION ({title(violation.judge)}): {violation.message}{where}")
+    if len(result.violations) > VIOLATIONS_PRINTED:
+        _print(console, "", f"  and {len(result.violations) - VIOLATIONS_PRINTED} more")
+
+
+def _print_tested(rows: Sequence[Tested], subject: str, console: Console) -> None:
+    _print(console, "", f"  what {subject} tested:")
+    width = max(len(row.guarantee.title) for row in rows)
+    for row in rows:
+        _print(console, "", f"    {row.guarantee.title:{width}}  {row.text}")
 
 
 def _print_outages(place: Path, console: Console, *, has_program: bool) -> None:

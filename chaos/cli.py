@@ -440,8 +440,8 @@ def sim(
 ) -> None:
     """Simulate clusters on a virtual clock, network and disk, with seeded faults.
 
-    The same seed reproduces a run event for event. The exit status is 0 only if all guarantees held (with --mutations:
-    if every planted bug was found).
+    The same seed reproduces a run event for event. The exit status is 0 only if no violation was found (with
+    --mutations: if every planted bug was found).
     """
     from chaos.sim import cli
     from chaos.sim.world import Settings

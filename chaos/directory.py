@@ -1,6 +1,7 @@
 """Layout of a run directory, which is the only input of the checkers and the report.
 
 run.json        the scenario, time, machine and the command to reproduce it (`Run`)
+scenario.toml   a copy of the scenario file, if there was one
 history.jsonl   all recorded events, one per line (`chaos.history`)
 log/            the replicated log, collected from the nodes' disks (`chaos.replicated_log`)
 cluster/        cluster.toml and the nodes' data directories; deleted if the run passes
@@ -22,6 +23,7 @@ from chaos.verdict import VERDICT, Verdict
 from node.errors import OperatorError
 
 RUN: Final = "run.json"
+SCENARIO: Final = "scenario.toml"
 HISTORY: Final = "history.jsonl"
 PAGE: Final = "report.html"
 JUNIT: Final = "junit.xml"
@@ -63,6 +65,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     load_max: float = 0.0  # the machine's highest one-minute load average during the run
     cores: int = 0  # of the machine
     unused_checks: Sequence[str] = SPECIAL_CHECKS  # the checkers for which the scenario provides no evidence
+    release: str = ""  # of qaexchange; for `attach`, of the nodes
+    raft: Mapping[str, int] = {}  # all `[raft]` settings in the cluster's configuration
 
 
 def outcome(run: Run, verdict: Verdict | None) -> Outcome:
@@ -83,10 +87,10 @@ def starvation(run: Run, verdict: Verdict | None) -> str:
     if not is_starved or outcome(run, verdict) in ("passed", "skipped"):
         return ""
     cores = "1 core" if run.cores == 1 else f"{run.cores} cores"
-    return (
-        f"the machine was starved of CPU time (load average {run.load_max:.0f} on {cores}), which can cause timeouts "
-        "and late events, but no wrong or lost data; repeat the run on a quieter machine"
-    )
+    starved = f"the machine was starved of CPU time (load average {run.load_max:.0f} on {cores})"
+    if verdict is not None and verdict.violations:
+        return f"{starved}, but that excuses no violation: wrong or lost data is a bug under any load"
+    return f"{starved}, which can cause timeouts; repeat the run on a quieter machine"
 
 
 def program_outcome(run: Run, verdict: Verdict | None) -> Outcome | None:

@@ -31,6 +31,7 @@ Level = Literal["", "linearizable", "leader", "stale"]
 
 RUN_ENDED: Final = "the run ended before the answer came"  # error of a request abandoned at the end of a run
 THE_PROGRAM: Final = "(program)"  # the target of a fault that hits an order of a user's program
+READER: Final = "reader of "  # before a URL: the name of a client that reads only from that node, without retries
 BUFFER_BYTES: Final = 1 << 18  # write buffer; the history is never held in memory
 
 
@@ -113,6 +114,7 @@ class Seen(Record, frozen=True, gc=False, tag="seen"):
     problem: str = ""
     turn_wait_ms: float = 0.0  # longest event-loop delay of consensus in the last ten seconds
     compiled: bool | None = None  # the node runs the compiled build; None if it did not say
+    leads_to: int = 0  # the last index in its log, if it says that it leads and can commit; 0 before release 0.19.0
 
 
 class Held(Record, frozen=True, gc=False, tag="held"):
@@ -259,9 +261,16 @@ class OutageLimit(Record, frozen=True, gc=False, tag="outage limit"):
     seconds: float
 
 
+class Setup(Record, frozen=True, gc=False, tag="setup"):
+    """A history record that precedes the load, from release 0.19.0 on."""
+
+    nodes: Mapping[str, str]  # the URL that the test clients use → the node's name
+    is_attached: bool = False  # other tools inject the faults, so the history lacks them
+
+
 AnyRecord = (
     Invoke | Done | Pushed | Fault | Seen | Held | Offered | Greed | Taken | Served | Note | Required | Restored
-    | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded | Majority | OutageLimit
+    | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded | Majority | OutageLimit | Setup
 )  # fmt: skip
 
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from chaos.history import AnyRecord, Done, Invoke, LoadEnded, Majority, OutageLimit, acknowledged
+from chaos.history import AnyRecord, Done, Invoke, LoadEnded, Majority, OutageLimit, Seen, acknowledged
 
 WRITES: Final = frozenset(
     ("submit", "submit_many", "cancel", "modify", "cancel_all", "deposit", "withdraw", "transfer")
@@ -50,6 +50,14 @@ class OutageVerdict(msgspec.Struct, frozen=True):
         return f"the longest outage {comparison} {limit}: {self.longest.text}, from second {self.longest.at_s:.1f}"
 
 
+def not_judged(longest: Outage | None) -> str:
+    """Say that a run has no limit for its outages, and name the longest."""
+    text = "outages were not judged, because no scenario file set max_outage"
+    if longest is None:
+        return text
+    return f"{text}; the longest was {longest.text}, from second {longest.at_s:.1f}"
+
+
 class OutageMeter:
     """Reads a history, and finds the longest outage in any part of it."""
 
@@ -57,6 +65,7 @@ class OutageMeter:
         self.has_load_ended = False
         self.last_write_s = -1.0  # when the newest write was acknowledged
         self._limit: OutageLimit | None = None
+        self._load_began_s: float | None = None
         self._open_writes: set[int] = set()
         # Gap n lasts from mark n to mark n + 1. The marks are the writes, the limit's start and the load's end.
         self._marks_s = array("d")
@@ -81,6 +90,8 @@ class OutageMeter:
             case OutageLimit():
                 self._limit = record
                 self._mark(record.at_s)
+            case Seen() if self._load_began_s is None:  # the nodes are watched from the start of the load
+                self._load_began_s = record.at_s
             case LoadEnded():
                 self.has_load_ended = True
                 self._mark(record.at_s)
@@ -105,6 +116,12 @@ class OutageMeter:
         is_measured = self.has_load_ended and self.last_write_s > self._limit.at_s
         longest = self.longest(self._limit.at_s, self._marks_s[-1]) if is_measured else None
         return OutageVerdict(self._limit.seconds, longest)
+
+    def longest_under_load(self) -> Outage | None:
+        """Return the longest outage of the whole run, or None if the run ended early."""
+        if self._load_began_s is None or not self.has_load_ended:
+            return None
+        return self.longest(self._load_began_s, self._marks_s[-1])
 
     def _mark(self, at_s: float) -> None:
         self._marks_s.append(at_s)

@@ -151,6 +151,7 @@ class _Log:
     directory: Path
     spans: list[_Span] = field(default_factory=list)
     installed: int = 0  # last index covered by a snapshot
+    installs: list[int] = field(default_factory=list)  # the index of each snapshot that it received
     committed: int = 0  # recorded by the node about once a second
     damage: str = ""  # the last read error
     membership: Membership | None = None  # the first membership in its entries
@@ -181,6 +182,7 @@ class _Log:
             elif kind == RESET:  # a reset discards the uncommitted entries
                 self._cut(self.committed + 1)
                 self.installed = self.committed = describe(kind, payload)["index"]
+                self.installs.append(self.installed)
 
     def entries(self) -> Iterator[LogEntryRecord]:
         """Yield the log's entries in order, skipping those that a later leader overwrote."""
@@ -253,6 +255,7 @@ class ReplicatedLog:
         present = [span for log in self._logs if log not in self._former for span in log.spans]
         self.last = max((span.last for span in present), default=0)
         self._first = min((span.first for span in present), default=1)
+        self.installs = [index for log in self._logs for index in log.installs]
         self.damage = [log.damage for log in self._logs if log.damage]
 
     def begin(self) -> Snapshot | None:

@@ -23,6 +23,7 @@ from chaos.checkers.base import Violation
 from chaos.checkers.ledger import Ledger
 from chaos.checkers.program import Finding, ProgramVerdict
 from chaos.directory import Run
+from chaos.guarantees import Tested, tested
 from chaos.history import HistoryError
 from chaos.timeline import GATES, Timeline, timeline
 from chaos.verdict import Figure, Verdict
@@ -70,6 +71,11 @@ class RunView:
     outcome: directory.Outcome
     timeline: Timeline | None
     excerpts: dict[int, str]  # line → text
+    file_text: str = ""  # of its scenario file
+
+    @property
+    def tested(self) -> list[Tested]:
+        return tested([self.verdict.tested]) if self.verdict else []
 
     @property
     def violations(self) -> Sequence[Violation]:
@@ -198,7 +204,7 @@ class Outages:
         return text
 
     def words(self) -> list[str]:
-        """Format the median, 99th percentile and maximum outage, each with its goals, and mark a missed goal."""
+        """Format the median, 99th percentile and maximum outage, each with its goal, and mark a missed goal."""
         return [_with_goal(figure) for figure in self.figures.values()]
 
 
@@ -223,6 +229,10 @@ class Report:
         return directory.caveat(one.verdict for one in self.runs if one.outcome == "passed")
 
     @property
+    def tested(self) -> list[Tested]:
+        return tested(one.verdict.tested for one in self.runs if one.verdict)
+
+    @property
     def builds(self) -> list[str]:
         return sorted({build for one in self.runs if one.timeline for build in one.timeline.builds})
 
@@ -235,7 +245,7 @@ class Report:
         environment.filters["grade"] = grade
         environment.filters["check_title"] = title
         return environment.get_template("report.html").render(
-            runs=self.runs, silences=self.silences, builds=self.builds, caveat=self.caveat
+            runs=self.runs, silences=self.silences, builds=self.builds, caveat=self.caveat, tested=self.tested
         )
 
     def table(self) -> str:
@@ -248,7 +258,7 @@ class Report:
             "",
             f"Written by `qaexchange chaos report DIR --table`. {where}. Each was run like `{first.command}`.",
             "",
-            "A run has passed if every guarantee held. The goals for outages, below, never fail a run.",
+            "A run has passed if it found no violation. The goals for outages, below, never fail a run.",
             "",
             "| | seed | what is done | result | acknowledged | faults | violations | longest silence | build |",
             "|---|---|---|---|---|---|---|---|---|",
@@ -260,15 +270,17 @@ class Report:
             cells += [str(len(one.violations)), f"{number(seen.silence_s)} s" if seen else ""]
             cells.append(" and ".join(sorted(seen.builds)) if seen else "")
             lines.append(f"| {' | '.join(cells)} |")
-        lines += ["", "Seconds without an acknowledgement after a leader fault (goal, stretch goal):", ""]
+        lines += ["", "Seconds without an acknowledgement after a leader fault (and the goal):", ""]
         lines += ["| leader fault | times | median | maximum | slowest in |", "|---|---|---|---|---|"]
         for kind in self.silences:
             median, _, maximum = kind.words()  # a few outages have no 99th percentile
             times = [median, maximum]
             if len(kind.seconds) == 1:
-                times = [_with_goal(msgspec.structs.replace(kind.strictest, aim=None)), ""]
+                times = [_with_goal(kind.strictest), ""]
             cells = [kind.name, str(len(kind.seconds)), *times, self._slowest_scenario(kind)]
             lines.append(f"| {' | '.join(cells)} |")
+        lines += ["", "| guarantee | in all runs |", "|---|---|"]
+        lines += [f"| {row.guarantee.title} | {row.text} |" for row in self.tested]
         for one in self.runs:
             why = one.run.skipped or one.run.broken or one.run.stuck
             if why:
@@ -305,11 +317,7 @@ def silences(timelines: Iterable[Timeline | None]) -> list[Outages]:
 
 
 def grade(figure: Figure) -> str:
-    """Grade a measurement: `aim` if it meets its stretch goal, `gate` if it meets only its goal, `over` if it misses
-    both, or "" if it has neither.
-    """
-    if figure.aim is not None and figure.value <= figure.aim:
-        return "aim"
+    """Grade a measurement: `gate` if it meets its goal, `over` if it misses it, or "" if it has none."""
     if figure.gate is None:
         return ""
     return "gate" if figure.value <= figure.gate else "over"
@@ -319,8 +327,7 @@ def _with_goal(figure: Figure) -> str:
     if figure.gate is None:
         return f"{figure.value:.2f}"
     missed = " MISSED" if grade(figure) == "over" else ""
-    goals = ", ".join(number(goal) for goal in (figure.gate, figure.aim) if goal is not None)
-    return f"{figure.value:.2f} ({goals}){missed}"
+    return f"{figure.value:.2f} ({number(figure.gate)}){missed}"
 
 
 def _show(path: Path, beside: Path) -> RunView:
@@ -332,7 +339,10 @@ def _show(path: Path, beside: Path) -> RunView:
     violations = verdict.violations[:VIOLATIONS_MAX] if verdict else ()
     excerpts = _lines(kept, {line for one in violations for line in _around(one.lines[:LINES_MAX])})
     where = os.path.relpath(path, beside)
-    return RunView(f"{run.scenario}-{run.seed}", where, run, verdict, directory.outcome(run, verdict), made, excerpts)
+    file = path / directory.SCENARIO
+    file_text = file.read_text("utf-8", "replace") if file.exists() else ""
+    outcome = directory.outcome(run, verdict)
+    return RunView(f"{run.scenario}-{run.seed}", where, run, verdict, outcome, made, excerpts, file_text)
 
 
 def _around(lines: Iterable[int]) -> list[int]:

@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import Final
 
 import trio
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from chaos import directory
 from chaos.backups import fetch_logs
 from chaos.capabilities import CapabilityMissing, detect
 from chaos.context import ScenarioContext
 from chaos.directory import Run
+from chaos.disk.mount import DiskError
 from chaos.environment import commit, load_average, machine, now
 from chaos.faults import NotInjected
 from chaos.harness import Harness, NoLeader
@@ -35,8 +36,10 @@ from chaos.traffic import Attached, Stuck, Watcher, traffic
 from chaos.workload import Size
 from node.config.loader import ClusterConfig
 from node.errors import LocalClusterError
+from node.observability.cluster_status import StatusPoller
 from node.security import client_tls
 from qaexchange import ClientError, TrioClient
+from storage.release import RELEASE
 
 COMMAND: Final = ("qaexchange", "chaos")
 UNFINISHED: Final = "the run was interrupted"
@@ -80,9 +83,13 @@ async def run_scenario(
         seed=seed,
         command=command(scenario, seed, run_options),
         unused_checks=_unused_checks(scenario, size),
+        release=RELEASE,
     )
+    raft: dict[str, int] = {}
 
     async def act(watched: Watcher) -> None:
+        if scenario.file_text:
+            (to / directory.SCENARIO).write_text(scenario.file_text, "utf-8", newline="")
         cluster, tables = to / directory.CLUSTER, scenario.tables(smoke=run_options.smoke)
         program, needs = run_options.program, scenario.needs
         if program is not None:
@@ -97,6 +104,7 @@ async def run_scenario(
             prepare=scenario.prepare,
             **tables,
         ) as harness:
+            raft.update(asdict(harness.config.raft))
             await harness.ready()
             urls = harness.urls()
             if program is not None:
@@ -120,9 +128,10 @@ async def run_scenario(
                 await stage.settle()
 
     run = await _recorded(run, to, act, watcher)
+    run = replace(run, raft=raft)
     if NEEDS_ROOT in run.skipped and scenario.without_root:
         run = replace(run, skipped=f"{run.skipped}; without root, use `{scenario.without_root}`")
-        directory.save(to, run)
+    directory.save(to, run)
     return run
 
 
@@ -156,12 +165,16 @@ async def run_on_cluster(
     other logs come from backups, and the administrator funds the accounts.
     """
     options = ["--config", str(config.path), "--seed", str(seed), "--duration", f"{seconds:g}"]
+    async with StatusPoller(config) as poller:
+        releases = {view.release for view in (await poller.look()).views}
     run = Run(
         scenario="attached",
         name=f"cluster {config.id}",
         what=f"Clients trade for {seconds:g} seconds on a running cluster. Other tools may inject faults.",
         seed=seed,
         command=shlex.join([*COMMAND, "attach", *options]),
+        release=" and ".join(sorted(releases)),
+        raft=asdict(config.raft),
     )
 
     async def act(watched: Watcher) -> None:
@@ -213,7 +226,7 @@ async def _recorded(run: Run, to: Path, act: Callable[[Watcher], Awaitable[None]
         await act(watched)
     except* CapabilityMissing as group:
         run = replace(run, skipped=_messages(group))
-    except* NotInjected as group:
+    except* (NotInjected, DiskError) as group:
         run = replace(run, broken=_messages(group))
     except* (Stuck, LocalClusterError, NoLeader, ClientError) as group:
         # A failure before trading began makes the run invalid; it violates no guarantee.

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from chaos import directory
-from chaos.history import AnyRecord, History, LoadEnded, Seen
+from chaos.history import AnyRecord, History, LoadEnded, Seen, Setup
 from chaos.replicated_log import LogCollector
 from chaos.watch import seen, watch
 from chaos.workload import Size, Workload
@@ -73,6 +73,8 @@ async def traffic(
             async with Workload(
                 urls, history, seed=seed, size=size, trust=client_tls.trust(config), fix=fix, admin=admin
             ) as workload:
+                names = {url: node.name for url, node in zip(urls, config.nodes, strict=True)}
+                history.write(Setup(history.now(), names, is_attached=attached is not None))
                 async with trio.open_nursery() as beside:
                     beside.start_soon(watch, config, history)
                     beside.start_soon(keeper.run)

@@ -20,6 +20,7 @@ from chaos.checkers.availability import Availability
 from chaos.checkers.base import Checker, Violation
 from chaos.checkers.book import Book
 from chaos.checkers.book_feed import BookFeed
+from chaos.checkers.coverage import Coverage
 from chaos.checkers.diff_copies import DiffCopies
 from chaos.checkers.due_work import DueWork
 from chaos.checkers.durability import Durability
@@ -39,7 +40,7 @@ from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
 from chaos.evidence import Evidence
 from chaos.history import AnyRecord, Done, Fault, Held, Offered, Pushed, Seen, Unchecked
-from chaos.outages import OutageMeter, OutageVerdict
+from chaos.outages import Outage, OutageMeter, OutageVerdict, not_judged
 from chaos.replicated_log import LogError
 from node.exchange.codec import CodecError
 
@@ -50,7 +51,7 @@ ORDERLY: Final = frozenset({"SIGTERM", "transfer"})
 
 
 class Figure(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A metric of a chaos run. `gate` is its goal (an upper limit), and `aim` is a stricter stretch goal."""
+    """A metric of a chaos run. `gate` is its goal (an upper limit). `aim` is a stricter one, which no report shows."""
 
     value: float
     unit: str = ""
@@ -67,6 +68,15 @@ class Verdict(msgspec.Struct):
     not_run: list[str] = []  # the checkers that had no evidence
     program: ProgramVerdict | None = None  # on a user's program; the other fields are about the exchange
     outage: OutageVerdict | None = None  # if the scenario file has `max_outage`
+    longest_outage: Outage | None = None  # also without `max_outage`
+    tested: dict[str, int | None] = {}  # how often each of `chaos.guarantees` could have broken; None if not recorded
+
+    @property
+    def outage_text(self) -> str:
+        """Return what the verdict says about outages, or an empty string if a note says it."""
+        if self.outage is None:
+            return not_judged(self.longest_outage)
+        return "" if self.outage.longest is None else self.outage.text
 
     def write(self, directory: Path) -> None:
         (directory / VERDICT).write_bytes(msgspec.json.format(msgspec.json.encode(self)) + b"\n")
@@ -101,7 +111,8 @@ def judge(directory: Path) -> Verdict:
     )
     checkers: Sequence[Checker] = (*of_log, *of_history)
     facts = ProgramFacts()
-    following = [*checkers, facts]
+    coverage = Coverage()
+    following = [*checkers, facts, coverage]
     meter = OutageMeter()
     line = 0
     for line, record in evidence.records():
@@ -157,7 +168,9 @@ def judge(directory: Path) -> Verdict:
     elif facts.phases:
         program = judge_program(facts, directory)
     passed = valid and not violations and not (outage is not None and outage.is_exceeded)
-    return Verdict(valid, passed, violations, figures, notes, not_run, program, outage)
+    tested = coverage.counts(evidence.log.installs, has_log="log" in validity.evidence)
+    longest = meter.longest_under_load()
+    return Verdict(valid, passed, violations, figures, notes, not_run, program, outage, longest, tested)
 
 
 def _replay(evidence: Evidence, checkers: list[Checker]) -> None:

@@ -7,11 +7,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator
 from decimal import Decimal
+from math import inf
 
 from chaos.checkers.api_values import money, price
 from chaos.checkers.base import Checker
 from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Fault, Pushed
+from chaos.history import AnyRecord, Fault, Pushed, Setup
 from node.exchange.events import (
     Event,
     ExpiryClosed,
@@ -24,6 +25,7 @@ from node.exchange.events import (
 
 Report = tuple[str, str, int, int, Decimal]  # what happened, order id, lots left, and a trade's lots and price
 _KINDS = {"0": "accepted", "F": "traded", "5": "modified", "D": "modified", "4": "ended", "C": "ended"}  # by ExecType
+CLOCK_RECOVERY_S = 10.0  # the nodes notice a corrected clock within seconds, and a Reject may then be on its way
 _NOTICES = "notices of "  # before an account id: its busts and expiries, which are matched apart from its orders
 
 
@@ -36,11 +38,15 @@ class FixReports(Checker):
         self._received: dict[str, deque[tuple[int, Report]]] = {}  # by account, with their lines; not yet matched
         self._rejected: dict[tuple[str, str], int] = {}  # client and ClOrdID → line
         self._replayed = False
-        self._had_wrong_clock = False
+        self._wrong_clocks = 0  # the active clock faults
+        self._excused_until_s = -inf
+        self._recovery_s = inf  # a run from before release 0.19.0 keeps its verdict
 
     def record(self, line: int, record: AnyRecord) -> None:
+        if isinstance(record, Setup):
+            self._recovery_s = CLOCK_RECOVERY_S
         if isinstance(record, Fault) and record.name.startswith("clock "):
-            self._had_wrong_clock = True
+            self._record_clock_fault(record)
         if not isinstance(record, Pushed) or record.message["type"] != "fix":
             return
         fields = record.message["fields"]
@@ -56,10 +62,20 @@ class FixReports(Checker):
             first = self._rejected.setdefault((record.client, fields["11"]), line)
             if first != line:
                 self.report(f"{record.client} got two answers to request {fields['11']}", first, line)
-        elif self._had_wrong_clock and (fields["35"], fields.get("373")) == ("3", "10"):
+        elif self._may_have_wrong_clock(record.at_s) and (fields["35"], fields.get("373")) == ("3", "10"):
             pass  # FIX requires this Reject if the client's SendingTime is far from the exchange's clock
         else:
             self.report(f"{record.client} got an unexpected FIX message: {fields}", line)
+
+    def _record_clock_fault(self, fault: Fault) -> None:
+        if fault.phase == "injected":
+            self._wrong_clocks += 1
+        elif fault.phase == "healed":
+            self._wrong_clocks -= 1
+            self._excused_until_s = fault.at_s + self._recovery_s
+
+    def _may_have_wrong_clock(self, at_s: float) -> bool:
+        return self._wrong_clocks > 0 or at_s < self._excused_until_s
 
     def begin(self, begin: Begin) -> None:
         self._replayed = True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Final
 
 import trio
@@ -145,8 +146,29 @@ class Hold:
         for way in _directions(self._wires(harness)):
             way.remove(Impairment(held=True))
 
+    def drop_held_data(self, harness: Harness) -> None:
+        """Reset the stalled connections, so that healing does not deliver what they hold."""
+        for wire in self._wires(harness):
+            wire.reset()
+
     def _wires(self, harness: Harness) -> list[TcpProxy]:
         return _across(harness, self.nodes)
+
+
+@dataclass(slots=True)
+class Cut(Hold):
+    """A fault that stalls the TCP traffic between `nodes` and `to`, both ways, and leaves all other links alone."""
+
+    to: Collection[str] = ()
+    name: str = field(default="cut link", init=False)
+
+    @property
+    def target(self) -> str:
+        return f"{', '.join(self.nodes)} ↔ {', '.join(self.to)}"
+
+    def _wires(self, harness: Harness) -> list[TcpProxy]:
+        links = [*product(self.nodes, self.to), *product(self.to, self.nodes)]
+        return [harness.wires[link] for link in links]
 
 
 @dataclass(slots=True)

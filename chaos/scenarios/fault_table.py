@@ -21,6 +21,7 @@ class FaultKind:
     needs: str = "proxy"  # a name in `chaos.capabilities`
     disables: bool = False  # its nodes do not count towards a majority
     needs_activity: bool = False  # it can be verified only once its nodes write, send or answer something
+    hits_leader: bool = False  # always, so it takes no `node`
 
     @property
     def needs_program(self) -> bool:
@@ -53,9 +54,27 @@ FAULTS: Final[Mapping[str, FaultKind]] = {
     "pause": FaultKind("The node is frozen with SIGSTOP", 3, _NODE, _PROCESS, disables=True),
     "isolate": FaultKind("The nodes are cut off from the others, but still reach each other", 3, _NODE),
     "lose-majority": FaultKind("No node can reach another", 3),
+    "cut": FaultKind("The link between `node` and `to` carries nothing, either way", 3, ("node", "to")),
+    "isolate-and-kill": FaultKind(
+        "The leader is cut off until it has entries that no other node has. Then it gets SIGKILL, and restarts later",
+        2,
+        (),
+        _PROCESS,
+        disables=True,
+        hits_leader=True,
+    ),
+    "isolate-and-pause": FaultKind(
+        "The leader is frozen and cut off. After its successor's first write, it is resumed and sent a read, while "
+        "still cut off",
+        5,
+        (),
+        _PROCESS,
+        disables=True,
+        hits_leader=True,
+    ),
     "stop": FaultKind("The node gets SIGTERM, and restarts later", 2, _NODE, _PROCESS, disables=True),
     "kill-all": FaultKind("All nodes get SIGKILL at once, and restart later", 2, (), _PROCESS, disables=True),
-    "transfer": FaultKind("The leader is asked to hand over", None),
+    "transfer": FaultKind("The leader is asked to hand over", None, hits_leader=True),
     "delay": FaultKind(
         "The round trip between the nodes and the others takes `ms` longer", 5, ("node", "ms"), needs_activity=True
     ),

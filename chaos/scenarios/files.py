@@ -102,6 +102,7 @@ def _scenario(path: Path, text: str, tables: Mapping[str, Any], has_program: boo
         words=("run", str(path)),
         nodes=count,
         max_outage_s=tables.get("max_outage"),
+        file_text=text,
     )
 
 
@@ -230,7 +231,7 @@ def _targets(name: str, table: Mapping[str, Any], names: Sequence[str]) -> tuple
     """Return the nodes that a fault hits, and those of its key `to`."""
     if name == "kill-all":
         return tuple(names), ()
-    if name == "transfer":
+    if FAULTS[name].hits_leader:
         return ("leader",), ()
     if "node" not in FAULTS[name].keys:
         return (), ()

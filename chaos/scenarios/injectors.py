@@ -10,15 +10,17 @@ from typing import Final
 from chaos.context import ScenarioContext
 from chaos.faults import Fault
 from chaos.faults.clock import ClockJump
+from chaos.faults.deposed import IsolateAndKill, IsolateAndPause
 from chaos.faults.disk import FullDisk, PowerLoss, SlowSyncs
 from chaos.faults.network import Loss, OneWay
 from chaos.faults.orders import DelayReply, DropCancel, DropReply, DropRequest, InsteadOfReply, Silence
 from chaos.faults.process import Kill, KillAll, Pause, Stop
 from chaos.faults.several import Several
 from chaos.faults.syncs import HeldSyncs
-from chaos.faults.tcp import Hold, HoldAll, Reset, RoundTrip
+from chaos.faults.tcp import Cut, Hold, HoldAll, Reset, RoundTrip
 from chaos.faults.transfer import Transfer
 from chaos.scenarios.targets import Step
+from chaos.traffic import Traffic
 
 COMMIT_S: Final = 0.1  # the head start of the program's order over the request that shows that it has committed
 
@@ -27,6 +29,7 @@ _ON_NODES: Final[Mapping[str, Callable[[Step, list[str]], Fault]]] = {
     "pause": lambda step, _: Several([Pause(node) for node in step.nodes]),
     "isolate": lambda step, _: Hold(step.nodes),
     "lose-majority": lambda _, names: HoldAll(names),
+    "cut": lambda step, _: Cut(step.nodes, step.to),
     "stop": lambda step, _: Several([Stop(node) for node in step.nodes]),
     "kill-all": lambda step, _: KillAll(step.nodes, one_by_one=False),
     "transfer": lambda step, _: Transfer(step.nodes[0]),
@@ -40,10 +43,17 @@ _ON_NODES: Final[Mapping[str, Callable[[Step, list[str]], Fault]]] = {
     "lose-packets": lambda step, _: Loss(step.percent / 100),
     "one-way": lambda step, _: Several([OneWay(source, to) for source, to in product(step.nodes, step.to)]),
 }
+# These watch the test clients.
+_ON_LEADER: Final[Mapping[str, Callable[[str, Traffic], Fault]]] = {
+    "isolate-and-kill": IsolateAndKill,
+    "isolate-and-pause": IsolateAndPause,
+}
 
 
 def fault_of(step: Step, leader: str | None, stage: ScenarioContext, *, can_commit: bool) -> Fault:
     """Return the fault for a step whose roles have been replaced with names."""
+    if step.fault in _ON_LEADER:
+        return _ON_LEADER[step.fault](step.nodes[0], stage.traffic)
     names = [node.name for node in stage.rig.config.nodes]
     if stage.program is None:
         return _ON_NODES[step.fault](step, names)

@@ -34,6 +34,7 @@ class Scenario:
     max_outage_s: float | None = None  # a longer outage fails the run
     own_checks: frozenset[str] = frozenset()  # the checkers for which only its script provides the evidence
     without_root: str = ""  # what to run instead, if it is skipped for lack of root
+    file_text: str = ""  # of the scenario file, if it comes from one
 
     def tables(self, *, smoke: bool) -> dict[str, Any]:
         """Return the `cluster.toml` settings for this scenario, including those for a short (smoke) run if it is

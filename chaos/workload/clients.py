@@ -24,7 +24,7 @@ from typing import Any, Final, Literal, Self
 
 import trio
 
-from chaos.history import RUN_ENDED, Held, History, Holding, acknowledged
+from chaos.history import READER, RUN_ENDED, Held, History, Holding, acknowledged
 from chaos.workload import plan
 from chaos.workload.diff_socket import DiffSocket, in_diff
 from chaos.workload.driver import PAUSE_S, Driver, Result
@@ -387,16 +387,22 @@ class Workload:
                 while client.driver.heard < self._done.get(self._accounts[client.account_id], 0):  # noqa: ASYNC110 (once)
                     await trio.sleep(PAUSE_S)
 
-    async def _probe(self, url: str) -> None:
+    async def read_once(self, position: int) -> None:
+        """Send one linearizable read to the node at this position in the list of URLs, and record the answer."""
+        await self._probe(self._urls[position], once=True)
+
+    async def _probe(self, url: str, *, once: bool = False) -> None:
         """Send linearizable reads to one node continuously, whether or not it is the leader."""
         account_id, user = next(reversed(self._accounts.items()))
         token = user.session.token
         assert token is not None
-        async with OneNode(url, token, self._timeout_s) as driver:
+        async with OneNode(url, token, self._timeout_s, self._trust) as driver:
             self._logins[user].plain.append(driver)
             while True:
                 intent = Intent("read_account", level="linearizable")
-                await self._ask(f"reader of {url}", driver, "read_account", {"account_id": account_id}, intent)
+                await self._ask(f"{READER}{url}", driver, "read_account", {"account_id": account_id}, intent)
+                if once:
+                    return
                 await trio.sleep(PROBE_INTERVAL_S)
 
     async def _ask(

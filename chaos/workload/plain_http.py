@@ -146,11 +146,10 @@ class OneNode:
     deposed leader.
     """
 
-    def __init__(self, url: str, token: str, timeout_s: float) -> None:
+    def __init__(self, url: str, token: str, timeout_s: float, trust: ssl.SSLContext | None = None) -> None:
         self._url = url
-        self._http = httpx.AsyncClient(
-            trust_env=False, headers={"Authorization": f"Bearer {token}"}, timeout=httpx.Timeout(timeout_s)
-        )
+        headers = {"Authorization": f"Bearer {token}"}
+        self._http = httpx.AsyncClient(trust_env=False, headers=headers, timeout=timeout_s, verify=trust or True)
 
     async def __aenter__(self) -> OneNode:
         return self

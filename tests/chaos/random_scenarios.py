@@ -25,7 +25,8 @@ VALUES = {
     "lose-packets": ("percent", (2, 10, 25)),
 }
 HARMLESS = ("delay", "clock", "reset")  # these leave every node and link working
-FREQUENT = ["kill", "kill", "pause", "pause", "isolate", "hang-disk", "transfer", "transfer", "reset"]
+FREQUENT = ["kill", "kill", "pause", "pause", "isolate", "hang-disk", "transfer", "transfer", "reset", "delay", "delay"]
+DEPOSING = ("isolate-and-kill", "isolate-and-pause")
 ENDS_BURST = ("transfer", "kill-all", "lose-majority")
 
 
@@ -59,10 +60,10 @@ class Burst:
         fault = {"fault": name}
         kind = FAULTS[name]
         if "node" in kind.keys:
-            size = 2 if name == "one-way" else self.rng.choice((1, 1, 2))
+            size = 2 if "to" in kind.keys else self.rng.choice((1, 1, 2))
             pool = ["leader", "follower", "follower"] if self.uses_roles else [f"n{n + 1}" for n in range(self.count)]
             fault["node"] = self.rng.sample(pool, size)
-        if name == "one-way":
+        if "to" in kind.keys:
             fault["to"] = fault["node"].pop()
         if name in VALUES:
             key, values = VALUES[name]
@@ -75,6 +76,10 @@ class Burst:
         name = fault["fault"]
         if not self.chosen:
             return name not in ENDS_BURST and name != "reset"  # the first fault must last
+        if name in DEPOSING:  # these need a leader that can commit
+            return False
+        if self.chosen[0]["fault"] in DEPOSING:  # any name could be its victim, and no role is certain
+            return name in ("lose-packets", "lose-majority") or (name == "cut" and not self.uses_roles)
         if name == "transfer":  # it needs a healthy follower
             return all(other["fault"] in HARMLESS for other in self.chosen)
         for other in self.chosen:

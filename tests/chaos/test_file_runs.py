@@ -9,6 +9,7 @@ from chaos.capabilities import detect, why_unavailable
 from chaos.report import Report
 from node.cli import main
 from node.config.loader import load_config
+from storage.release import RELEASE
 from tests.examples.programs import EXAMPLES
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
@@ -22,6 +23,23 @@ faults = [
 ]
 raft = {election_min_ms = 600, election_max_ms = 1200}
 """
+DEPOSING = """
+# The long timeouts keep a busy machine from causing elections of its own.
+raft = {election_min_ms = 1000, election_max_ms = 2000, submit_timeout_ms = 2000}
+faults = [
+    {fault = "isolate-and-kill"},
+    {fault = "isolate-and-pause", seconds = 1},
+    {fault = "cut", to = "follower", seconds = 1},
+]
+"""
+BUGS = {  # each with the guarantee that it breaks
+    "acknowledged-before-commit": "commit",
+    "no-fsync": "power-cut",
+    "skipped-request-record": "retry",
+    "endless-lease": "reads",
+    "hung-leader-stays": "hung-leader",
+}
+UNTESTED = {"sign-off": [], "sign-off-without-root": ["power-cut"]}
 
 
 def run_file(path, folder, *words):
@@ -40,9 +58,31 @@ def test_a_run_that_keeps_every_guarantee_fails_a_small_max_outage(tmp_path):
     assert used.raft.election_min_ms == 600
 
 
+def test_a_run_counts_the_leaders_that_it_deposed_and_keeps_its_settings(tmp_path):
+    (tmp_path / "mine.toml").write_text(DEPOSING)
+    status, view = run_file(tmp_path / "mine.toml", tmp_path)
+    assert status == 0, (view.run, view.verdict)
+    tested = view.verdict.tested
+    assert tested["commit"] and tested["reads"] and tested["catch-up"], tested
+    assert tested["power-cut"] == tested["hung-leader"] == 0
+    assert view.verdict.longest_outage.seconds > 0
+    assert (view.file_text, view.run.release) == (DEPOSING, RELEASE)
+    assert view.run.raft["election_min_ms"] == 1000
+    assert view.run.raft["heartbeat_ms"] == 40  # which the file does not set
+
+
 @pytest.mark.slow
-def test_a_planted_bug_fails_a_file(tmp_path):
-    status, view = run_file(EXAMPLES / "chaos/isolated-leader.toml", tmp_path, "--bug", "acknowledged-before-commit")
+@pytest.mark.parametrize(
+    ("fault", "bug"),
+    [
+        ("isolate", "acknowledged-before-commit"),
+        ("isolate-and-kill", "acknowledged-before-commit"),
+        ("isolate-and-pause", "endless-lease"),
+    ],
+)
+def test_one_fault_alone_finds_a_planted_bug(fault, bug, tmp_path):
+    (tmp_path / "mine.toml").write_text(f'[[faults]]\nfault = "{fault}"\n')
+    status, view = run_file(tmp_path / "mine.toml", tmp_path, "--bug", bug)
     assert (status, view.breaks_guarantee) == (1, True)
 
 
@@ -50,10 +90,33 @@ def test_a_planted_bug_fails_a_file(tmp_path):
 @pytest.mark.parametrize("path", sorted(EXAMPLES.glob("chaos/*.toml")), ids=lambda path: path.stem)
 def test_the_examples_pass(path, tmp_path):
     why = why_unavailable(detect(), ("fuse", "namespaces"))
-    if why and path.stem == "power-loss":
+    if why and path.stem in ("power-loss", "sign-off"):
         pytest.skip(why)
     status, view = run_file(path, tmp_path)
     assert status == 0, (view.run, view.verdict)
+    untested = [key for key, count in view.verdict.tested.items() if not count]
+    assert untested == UNTESTED.get(path.stem, untested)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS)
+def test_the_sign_off_finds_the_bug_of_each_guarantee(bug, tmp_path):
+    if why := why_unavailable(detect(), ("fuse",)):
+        pytest.skip(why)
+    status, view = run_file(EXAMPLES / "chaos/sign-off.toml", tmp_path, "--bug", bug)
+    assert status == 1
+    if bug == "hung-leader-stays":
+        (hang,) = (fault for fault in view.timeline.blows if fault.name == "hang-disk")
+        assert hang.outage.seconds > view.verdict.outage.limit_s
+    else:
+        assert view.breaks_guarantee
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("bug", BUGS)
+def test_a_run_that_misses_a_bug_does_not_claim_its_guarantee(bug, tmp_path):
+    status, view = run_file(EXAMPLES / "chaos/crash-during-maintenance.toml", tmp_path, "--bug", bug)
+    assert status == 1 or view.verdict.tested[BUGS[bug]] == 0
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 
 from chaos.checkers.fix_reports import FixReports
 from chaos.evidence import Begin
-from chaos.history import Pushed
+from chaos.history import Fault, Pushed, Setup
 from node.exchange.events import FillReversed, OrderAccepted, OrderCancelled
 from node.exchange.machine import Machine
 
@@ -54,4 +54,15 @@ def test_a_bust_is_reported_once_with_its_lots(lots: list[str], violations: int)
     step: Any = SimpleNamespace(results=[events], entry=SimpleNamespace(index=9))
     checker.step(step)
     checker.finish()
+    assert checker.count == violations
+
+
+@pytest.mark.parametrize(("at_s", "violations"), [(5, 1), (15, 0), (22, 0), (60, 1)])
+def test_a_clock_fault_excuses_a_time_reject_only_until_soon_after_its_end(at_s, violations):
+    reject = Pushed(at_s, "trader", {"type": "fix", "fields": {"35": "3", "373": "10"}})
+    records = [Fault(10, "clock +3600 s", "n1", "injected"), Fault(20, "clock +3600 s", "n1", "healed"), reject]
+    checker = FixReports()
+    checker.record(1, Setup(0, {}))
+    for line, record in enumerate(sorted(records, key=lambda record: record.at_s), 2):
+        checker.record(line, record)
     assert checker.count == violations

@@ -17,6 +17,7 @@ from chaos.checkers.base import Violation
 from chaos.checkers.program import Finding, ProgramVerdict
 from chaos.directory import DirectoryError, Run
 from chaos.history import Done, Fault, History, Invoke, LoadEnded, Note, Offered, Seen, read
+from chaos.outages import Outage
 from chaos.report import Report
 from chaos.run import _recorded
 from chaos.timeline import timeline
@@ -140,9 +141,48 @@ def test_the_verdict_of_a_failed_run_mentions_a_starved_machine(
     monkeypatch.setattr("chaos.verdict.judge", lambda _: said(*violations))
     printed = StringIO()
     assert campaign.judge(tmp_path / "run", Console(file=printed)) == ("failed" if is_late else "passed")
+    page = Report.of(tmp_path).page()
+    assert "starved" not in page.partition("</header>")[0]
+    for text in (printed.getvalue(), (tmp_path / "run/verdict.json").read_text("utf-8"), page):
+        assert ("starved of CPU time (load average 37 on 2 cores), but that excuses no violation" in text) == warns
+        assert "repeat the run" not in text
+
+
+def test_an_invalid_run_on_a_starved_machine_should_be_repeated(tmp_path):
+    a_run(tmp_path / "run", said(valid=False), structs.replace(RUN, load_max=37, cores=2))
     header = Report.of(tmp_path).page().partition("</header>")[0]
-    for text in (printed.getvalue(), (tmp_path / "run/verdict.json").read_text("utf-8"), header):
-        assert ("starved of CPU time (load average 37 on 2 cores)" in text) == warns
+    assert "(load average 37 on 2 cores), which can cause timeouts; repeat the run" in header
+
+
+def test_a_passed_run_says_what_it_did_not_test_or_judge(tmp_path, monkeypatch):
+    a_run(tmp_path / "run", run=structs.replace(RUN, release="1.2.3", raft={"election_min_ms": 777}))
+    (tmp_path / "run/scenario.toml").write_text("# <mine>\n")
+    verdict = said()
+    verdict.tested = {"commit": 0, "retry": 3, "reads": None}
+    verdict.longest_outage = Outage(4.0, 15.0, 0.0)
+    monkeypatch.setattr("chaos.verdict.judge", lambda _: verdict)
+    printed = StringIO()
+    assert campaign.judge(tmp_path / "run", Console(file=printed)) == "passed"
+    page = Report.of(tmp_path).page()
+    for text in (printed.getvalue(), re.sub("<[^>]+>", " ", page)):
+        assert re.search("only committed commands are acknowledged +not tested; use isolate-and-kill", text)
+        assert re.search("a retry runs once +tested 3 times", text)
+        assert re.search("reads are not stale +not recorded", text)
+        assert "were not judged, because no scenario file set max_outage; the longest was 15.00 s" in text
+    assert "1 of 6 guarantees" in page
+    assert all(kept in page for kept in ("# &lt;mine&gt;", "release 1.2.3", "election_min_ms</dt><dd>777"))
+    assert directory.load_verdict(tmp_path / "run").notes == []
+
+
+def test_the_verdict_on_a_program_comes_first(tmp_path, monkeypatch):
+    a_run(tmp_path / "run")
+    verdict = said()
+    verdict.program = ProgramVerdict(True, True, 1, 5, [], [], {}, [])
+    monkeypatch.setattr("chaos.verdict.judge", lambda _: verdict)
+    printed = StringIO()
+    campaign.judge(tmp_path / "run", Console(file=printed))
+    assert printed.getvalue().startswith("  the program: passed")
+    assert "  the exchange: passed" in printed.getvalue()
 
 
 async def test_a_run_saves_its_highest_load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -193,7 +233,7 @@ def test_page_is_self_contained_and_escapes_run_text(tmp_path: Path) -> None:
     a_run(tmp_path / "run", said())
     page = Report.of(tmp_path / "run").page()
     assert set(re.findall(r"https?://[^\"' ]+", page)) == {"http://www.w3.org/2000/svg"}
-    assert "All guarantees held" in page
+    assert "No violation found" in page
     assert page.count("</script>") == 2
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import tomllib
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -12,6 +13,7 @@ import pytest
 from chaos import campaign
 from chaos import run as running
 from chaos.capabilities import Capability, detect
+from chaos.guarantees import GUARANTEES
 from chaos.privileges import NEEDS_ROOT
 from chaos.scenarios import files
 from chaos.scenarios.fault_table import FAULTS
@@ -132,11 +134,23 @@ def test_with_a_program_the_files_raft_keys_win(load) -> None:
     assert short.overrides["raft"] == {"election_min_ms": 300, "election_max_ms": 600}
 
 
-def test_only_one_example_needs_root(load) -> None:
+def test_only_the_examples_with_a_power_cut_need_root(load) -> None:
     examples = {path.stem: path.read_text("utf-8") for path in ROOT.glob("examples/chaos/*.toml")}
-    with pytest.raises(ConfigError, match="needs root"):
-        load(examples.pop("power-loss"))
-    assert len([load(text) for text in examples.values()]) == 3
+    for name in ("power-loss", "sign-off"):
+        with pytest.raises(ConfigError, match="needs root"):
+            load(examples.pop(name))
+    assert len([load(text) for text in examples.values()]) == 4
+
+
+def test_the_sign_off_without_root_lacks_only_the_power_cut() -> None:
+    full = tomllib.loads((ROOT / "examples/chaos/sign-off.toml").read_text("utf-8"))
+    full["faults"] = [fault for fault in full["faults"] if fault["fault"] != "power-loss"]
+    assert tomllib.loads((ROOT / "examples/chaos/sign-off-without-root.toml").read_text("utf-8")) == full
+
+
+def test_the_manual_has_the_table_of_guarantees() -> None:
+    for guarantee in GUARANTEES:
+        assert f"| {guarantee.title} | {guarantee.situation} |" in MANUAL
 
 
 def test_the_manual_has_the_table_of_faults() -> None:

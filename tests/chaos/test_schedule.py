@@ -88,12 +88,12 @@ def load(tmp_path, monkeypatch):
 def random_faults(rng, names):
     faults, at = [], 0
     for _ in range(rng.randint(2, 6)):
-        name = rng.choice(sorted(PROCESS | DISK | {*EXTRA_KEYS, "isolate", "lose-majority", "one-way"}))
+        name = rng.choice(sorted(PROCESS | DISK | {*EXTRA_KEYS, "isolate", "lose-majority", "one-way", "cut"}))
         at += rng.choice((0, 0, 1, 4))
         # No fault starts at the very moment at which another ends.
         fault = {"fault": name, "at": at, "seconds": rng.randint(1, 6) + rng.randint(1, 9) / 128}
         fault |= {"overlap": rng.random() < 0.75, **EXTRA_KEYS.get(name, {})}
-        if name == "one-way":
+        if name in ("one-way", "cut"):
             fault["node"], fault["to"] = ([node] for node in rng.sample(names, 2))
         elif name not in ("kill-all", "lose-majority", "lose-packets"):
             fault["node"] = rng.sample(names, rng.randint(1, 2))
@@ -128,7 +128,7 @@ def can_commit(active, names):
         return not any(
             fault["fault"] == "lose-majority"
             or (fault["fault"] == "isolate" and (source in fault["node"]) != (target in fault["node"]))
-            or (fault["fault"] == "one-way" and [source] == fault["node"] and [target] == fault["to"])
+            or (fault["fault"] in ("one-way", "cut") and [source] == fault["node"] and [target] == fault["to"])
             for fault in active
         )
 
@@ -264,7 +264,7 @@ async def test_in_a_proxy_delays_add_up_and_any_hold_holds(seed):
     wires = {(a, b): TcpProxy("127.0.0.1", 1, rng) for a in (*names, "outside") for b in names if a != b}
     harness = SimpleNamespace(wires=wires)
     active = []
-    for _ in range(60):
+    for _ in range(120):
         if active and rng.random() < 0.5:
             await active.pop(rng.randrange(len(active))).heal(harness)
         else:

@@ -14,7 +14,7 @@ from tests.released.behaviour.compare import differences
 from tests.released.saved_results import BACKTESTS, CHAOS, CHAOS_RUNS
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob(f"*/{BACKTESTS}"))
-SUMMARIES = {"exchange": "All guarantees held", "program": "The program passed"}
+SUMMARIES = {"exchange": "No violation found", "program": "The program passed"}
 
 pytestmark = pytest.mark.parametrize("release", RELEASES, ids=lambda path: path.name)
 
@@ -51,6 +51,7 @@ def test_chaos_runs_get_a_report_and_the_same_verdict(release, tmp_path):
         before = json.loads(verdict.read_bytes())
         assert CliRunner().invoke(cli.app, ["report", str(folder)], catch_exceptions=False).exit_code == 0
         assert SUMMARIES[name] in (folder / "report.html").read_text("utf-8")
+        assert "not recorded" in (folder / "report.html").read_text("utf-8") or "tested" in before
         verdict.unlink()
         assert CliRunner().invoke(cli.app, ["replay", str(folder)], catch_exceptions=False).exit_code == 0
         assert list(differences(before, json.loads(verdict.read_bytes()))) == []

@@ -1,0 +1,276 @@
+"""Counts the situations in which a guarantee could have broken (`chaos.guarantees`).
+
+A count is a claim: if the nodes had had the matching bug, the run would have failed. So each rule below counts only
+what the history and the log prove, and leaves a doubtful situation out.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from chaos.checkers.base import Checker
+from chaos.checkers.requests import key_of_command
+from chaos.evidence import Step
+from chaos.history import READER, THE_PROGRAM, AnyRecord, Done, Fault, Invoke, Majority, OutageLimit, Seen, Setup
+from chaos.outages import WRITES
+from node.exchange.events import RequestRepeated
+
+CLAIM_S: Final = 0.05  # far longer than a running node needs to handle a read
+NOT_RUNNING: Final = "not running"  # the problem of a node that refuses connections
+
+
+class Coverage(Checker):
+    """Follows a run as a checker does, but only counts."""
+
+    name = "coverage"
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._setup: Setup | None = None
+        self._lost_entries = _LostEntries()
+        self._retries = _Retries()
+        self._deposed_reads = _DeposedReads()
+        self._power_cuts = _PowerCuts()
+        self._hung_leaders = _HungLeaders()
+        self._restarts = _Restarts()
+
+    def record(self, line: int, record: AnyRecord) -> None:
+        if isinstance(record, Setup):
+            self._setup = record
+        if self._setup is None:
+            return
+        self._lost_entries.record(record)
+        self._retries.record(record)
+        self._deposed_reads.record(record, self._setup)
+        self._power_cuts.record(record, self._setup)
+        self._hung_leaders.record(record, self._setup)
+        self._restarts.record(record)
+
+    def step(self, step: Step) -> None:
+        self._lost_entries.step(step)
+        self._retries.step(step)
+
+    def counts(self, installs: Sequence[int], *, has_log: bool) -> dict[str, int | None]:
+        """Return each guarantee's count, or None where the run lacks the evidence. `installs` has the index of each
+        snapshot that a node received.
+        """
+        installed = sum(index > self._restarts.first_index for index in installs)
+        has_faults = self._setup is not None and not self._setup.is_attached
+        counts = {
+            "commit": self._lost_entries.count() if has_log else None,
+            "power-cut": self._power_cuts.count if has_faults else None,
+            "retry": self._retries.count if has_log else None,
+            "reads": self._deposed_reads.count,
+            "hung-leader": self._hung_leaders.count if has_faults else None,
+            "catch-up": self._restarts.count + installed,
+        }
+        return dict.fromkeys(counts) if self._setup is None or self.violations else counts
+
+
+class _LostEntries:
+    """Counts the terms whose leader showed an entry in its status that the cluster's log has from a later term.
+
+    An entry that a leader logs at the moment of its death does not count, because no node could have acknowledged it.
+    """
+
+    def __init__(self) -> None:
+        self._open_writes: set[int] = set()
+        self._logged: dict[int, int] = {}  # term → its leader's last index
+        self._first_indexes: dict[int, int] = {}  # term → its first index in the cluster's log
+
+    def record(self, record: AnyRecord) -> None:
+        if isinstance(record, Invoke) and record.action in WRITES:
+            self._open_writes.add(record.op)
+        elif isinstance(record, Done):
+            self._open_writes.discard(record.op)
+        elif isinstance(record, Seen) and record.leads_to and self._open_writes:
+            self._logged[record.term] = max(record.leads_to, self._logged.get(record.term, 0))
+
+    def step(self, step: Step) -> None:
+        self._first_indexes.setdefault(step.entry.term, step.entry.index)
+
+    def count(self) -> int:
+        count = 0
+        for term, last_index in self._logged.items():
+            count += any(later > term and first <= last_index for later, first in self._first_indexes.items())
+        return count
+
+
+class _Retries:
+    """Counts the test clients' commands that the log holds again after they had run."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._accounts: set[str] = set()
+
+    def record(self, record: AnyRecord) -> None:
+        if isinstance(record, Invoke):
+            self._accounts.add(record.arguments.get("account_id", ""))
+
+    def step(self, step: Step) -> None:
+        for command, events in zip(step.commands, step.results, strict=True):
+            if events and isinstance(events[0], RequestRepeated) and not events[0].code:
+                key = key_of_command(command, step.machine)
+                self.count += key is not None and key[0] in self._accounts
+
+
+@dataclass(slots=True)
+class _Read:
+    node: str
+    missed_index: int  # of a write that another node had acknowledged when the read began
+    claimed_s: float = inf  # when the node next said that it leads
+
+
+class _DeposedReads:
+    """Counts the deposed leaders that were sent a read after their successor had acknowledged a write.
+
+    The node must have served old data, or have gone on claiming to lead for long enough to handle the read. A node that
+    resumes with its links intact claims that too, but only until it reads its next message.
+    """
+
+    def __init__(self) -> None:
+        self._deposed: set[tuple[str, int]] = set()  # each with its term
+        self._terms: dict[str, int] = {}  # node → the last term in which it led
+        self._newest_write = (0, "")  # its log index, and the node that acknowledged it
+        self._reads: dict[int, _Read] = {}  # by operation
+
+    @property
+    def count(self) -> int:
+        return len(self._deposed)
+
+    def record(self, record: AnyRecord, setup: Setup) -> None:
+        if isinstance(record, Invoke) and record.client.startswith(READER):
+            node = setup.nodes[record.client.removeprefix(READER)]
+            index, writer = self._newest_write
+            if writer not in ("", node):
+                self._reads[record.op] = _Read(node, index)
+        elif isinstance(record, Seen) and not record.problem:
+            self._record_status(record)
+        elif isinstance(record, Done) and record.op in self._reads:
+            self._record_answer(record)
+        elif isinstance(record, Done) and record.log_index and record.node in setup.nodes:
+            self._newest_write = max(self._newest_write, (record.log_index, setup.nodes[record.node]))
+
+    def _record_status(self, seen: Seen) -> None:
+        if seen.role == "leader":
+            self._terms[seen.node] = seen.term
+        for op, read in tuple(self._reads.items()):
+            if read.node != seen.node:
+                continue
+            if seen.role != "leader" or seen.commit_index >= read.missed_index:
+                del self._reads[op]
+            elif seen.at_s >= read.claimed_s + CLAIM_S:
+                self._deposed.add((seen.node, seen.term))
+            else:
+                read.claimed_s = min(read.claimed_s, seen.at_s)
+
+    def _record_answer(self, done: Done) -> None:
+        read = self._reads[done.op]
+        if done.outcome == "ok" and done.applied_index < read.missed_index:
+            self._deposed.add((read.node, self._terms.get(read.node, 0)))
+        if not done.code:  # otherwise the node refused it, perhaps while it still claims to lead
+            del self._reads[done.op]
+
+
+class _PowerCuts:
+    """Counts the power cuts that leave no node running. A node that survives would hide what the others lost."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._stopped: set[str] = set()
+
+    def record(self, record: AnyRecord, setup: Setup) -> None:
+        if isinstance(record, Seen) and record.problem == NOT_RUNNING:
+            self._stopped.add(record.node)
+        elif isinstance(record, Seen):
+            self._stopped.discard(record.node)
+        elif isinstance(record, Fault) and (record.name, record.phase) == ("power loss", "verified"):
+            names = set(setup.nodes.values())
+            hit = _nodes_of(record, names)
+            self.count += 2 * len(hit) > len(names) and hit | self._stopped >= names
+
+
+class _HungLeaders:
+    """Counts the hung disks of a leader that, if it had stayed, would have failed the run.
+
+    In a scenario file, the disk must hang for longer than `max_outage`, while nothing else could move the leadership or
+    excuse the outage. A built-in scenario itself fails if the leader stays.
+    """
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._limit_s: float | None = None
+        self._has_majority = True
+        self._leader = (0, "")  # the highest term in which a leader was seen, and that leader
+        self._active: dict[int, set[str]] = {}  # a fault's number → the nodes that it hits
+        self._hangs: dict[int, str] = {}  # a fault's number → the leader whose disk it holds
+        self._since_s: dict[int, float] = {}  # a fault's number → since when nothing has excused its leader
+
+    def record(self, record: AnyRecord, setup: Setup) -> None:
+        if isinstance(record, OutageLimit):
+            self._limit_s = record.seconds
+        elif isinstance(record, Seen) and record.role == "leader":
+            self._leader = max(self._leader, (record.term, record.node))
+        elif isinstance(record, Majority):
+            self._has_majority = record.exists
+            self._end_excused(record.at_s)
+        elif isinstance(record, Fault) and record.target != THE_PROGRAM:
+            self._record_fault(record, set(setup.nodes.values()))
+            self._end_excused(record.at_s)
+
+    def _record_fault(self, fault: Fault, names: set[str]) -> None:
+        if fault.phase == "injected":
+            hit = self._active[fault.number] = _nodes_of(fault, names)
+            _, leader = self._leader
+            if fault.name == "hung disk" and leader in hit and 2 * len(hit) < len(names):
+                self._hangs[fault.number] = leader
+        elif fault.phase == "verified" and fault.number in self._hangs:
+            self._since_s[fault.number] = fault.at_s
+            self.count += not fault.label
+        elif fault.phase in ("healed", "failed"):
+            self._active.pop(fault.number, None)
+            self._end(fault.number, fault.at_s)
+
+    def _end_excused(self, at_s: float) -> None:
+        for number, leader in tuple(self._hangs.items()):
+            is_hit = any(leader in hit for other, hit in self._active.items() if other != number)
+            if is_hit or not self._has_majority:
+                self._end(number, at_s)
+
+    def _end(self, number: int, at_s: float) -> None:
+        self._hangs.pop(number, None)
+        hung_s = at_s - self._since_s.pop(number, at_s)
+        self.count += self._limit_s is not None and hung_s > self._limit_s
+
+
+class _Restarts:
+    """Counts the nodes that answer again after the others have committed entries while they were not running."""
+
+    def __init__(self) -> None:
+        self.count = 0
+        self.first_index = 0  # the commit index at the start of the load
+        self._commit_index = 0
+        self._stopped_at: dict[str, int] = {}  # node → the commit index when it was first found stopped
+        self._behind: set[str] = set()
+
+    def record(self, record: AnyRecord) -> None:
+        if not isinstance(record, Seen):
+            return
+        self.first_index = self.first_index or record.commit_index
+        self._commit_index = max(self._commit_index, record.commit_index)
+        if record.problem == NOT_RUNNING:
+            if self._commit_index > self._stopped_at.setdefault(record.node, self._commit_index):
+                self._behind.add(record.node)
+        elif not record.problem:
+            self.count += record.node in self._behind
+            self._behind.discard(record.node)
+            self._stopped_at.pop(record.node, None)
+
+
+def _nodes_of(fault: Fault, names: Collection[str]) -> set[str]:
+    """Return the nodes that a fault hits. One that names no node, such as packet loss, hits all."""
+    return set(re.findall(r"\w+", fault.target)).intersection(names) or set(names)

@@ -1,0 +1,76 @@
+"""The guarantees that a chaos run can put to the test, and how a verdict words their counts.
+
+`chaos.checkers.coverage` does the counting. docs/chaos.md has the same table.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+
+@dataclass(frozen=True, slots=True)
+class Guarantee:
+    key: str  # in verdict.json
+    title: str
+    situation: str  # in which it could break
+    fault: str  # what to add to a scenario file to reach that situation
+
+
+GUARANTEES: Final = (
+    Guarantee(
+        "commit",
+        "only committed commands are acknowledged",
+        "a leader loses entries that it had logged while clients waited",
+        "isolate-and-kill",
+    ),
+    Guarantee(
+        "power-cut",
+        "an acknowledged command survives a power cut",
+        "all running nodes lose unsynced data at once, and they are a majority",
+        "power-loss on all nodes",
+    ),
+    Guarantee("retry", "a retry runs once", "a committed request is sent again", "kill or hang-disk"),
+    Guarantee(
+        "reads",
+        "reads are not stale",
+        "a node that still claims to lead is sent a read, after its successor acknowledged a write",
+        "isolate-and-pause",
+    ),
+    Guarantee(
+        "hung-leader",
+        "a hung leader is replaced",
+        "the leader's disk hangs for longer than max_outage, while a majority works and no other fault hits the leader",
+        "hang-disk for longer than max_outage",
+    ),
+    Guarantee("catch-up", "a node catches up", "it restarts behind the others, or installs a snapshot", "kill"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Tested:
+    """How often one or more runs reached the situation of a guarantee."""
+
+    guarantee: Guarantee
+    times: int | None  # None if the evidence was not recorded
+
+    @property
+    def text(self) -> str:
+        if self.times is None:
+            return "not recorded"
+        if self.times == 0:
+            return f"not tested; use {self.guarantee.fault}"
+        return "tested once" if self.times == 1 else f"tested {self.times:,} times"
+
+
+def tested(runs: Iterable[Mapping[str, int | None]]) -> list[Tested]:
+    """Add up the counts of some runs' verdicts. A guarantee is "not tested" only if every run recorded that."""
+    runs = list(runs)
+    rows = []
+    for guarantee in GUARANTEES:
+        counts = [run.get(guarantee.key) for run in runs]
+        total = sum(count or 0 for count in counts)
+        is_known = total > 0 or None not in counts
+        rows.append(Tested(guarantee, total if is_known else None))
+    return rows
