@@ -155,7 +155,7 @@ def test_a_name_does_not_abandon_orders_that_another_machine_has_placed(tmp_path
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_start_warns_if_somebody_else_has_traded_since_the_position_was_flat(seed, capsys):
+def test_a_start_warns_if_somebody_has_traded_by_hand_since_the_position_was_flat(seed, capsys):
     dice = random.Random(seed)
     account = Account()
     is_shared = False
@@ -166,7 +166,7 @@ def test_a_start_warns_if_somebody_else_has_traded_since_the_position_was_flat(s
             account.run(trading(lots), parameters={"risk": len(trader)})
         else:
             account.by_hand(lots, source=trader)
-        is_shared = bool(account.lots) and (is_shared or trader in ("hand", "other run"))
+        is_shared = bool(account.lots) and (is_shared or trader == "hand")
         capsys.readouterr()
         account.run(trading(), 100, parameters={"risk": len("run")})
         assert capsys.readouterr().out.count(SHARED) == is_shared
@@ -183,6 +183,36 @@ def test_a_run_warns_once_at_the_first_order_or_trade_of_somebody_else(price, fi
     Account().run(trading(2), 100, check, by_hand, by_hand, 100)
     (line,) = [line for line in capsys.readouterr().out.splitlines() if SHARED in line]
     assert f"warning: account A1 is shared: {finding}" in line
+    assert "Close its lots before you change accounts" in line
+
+
+@pytest.mark.parametrize("price", [5, None], ids=["order", "trade"])
+def test_another_run_causes_a_warning_only_when_it_acts_again(price, capsys):
+    def other_run(account):
+        assert SHARED not in capsys.readouterr().out
+        account.submit(Body(volume=1, price=price, client_order_id="run-ab-cd-o1", direction="BUY", offset="OPEN"))
+
+    account = Account()
+    account.run(trading(2), parameters={"risk": 2})
+    account.run(trading(), 100, other_run, 100)
+    assert capsys.readouterr().out.count(SHARED) == 1
+
+
+def test_a_start_looks_up_at_most_20_orders_for_its_warning():
+    account = Account()
+    account.run(trading(*[1] * 30))
+    looked_up = []
+    order = account.order
+    account.order = lambda order_id: looked_up.append(order_id) or order(order_id)
+    account.run(trading())
+    assert len(looked_up) == 20
+
+
+def test_the_choice_of_an_account_traces_more_orders_than_the_warning():
+    market = TradedMain()
+    for _ in range(150):
+        market.by_hand(1)
+    assert market.chosen(name="meal") == "A2"
 
 
 def test_a_resting_order_is_reported_before_on_start_can_cancel_it(capsys):

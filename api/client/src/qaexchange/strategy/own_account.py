@@ -19,7 +19,8 @@ from qaexchange.strategy.records import StrategyError, is_expiry
 from qaexchange.strategy.stop_owner import Side, change_of, describe_lots, lots_by_side, side_of
 from qaexchange.strategy.trader import Trader
 
-LOOKUPS_MAX: Final = 200  # of the orders behind the lots that are held at the start
+LOOKUPS_MAX: Final = 200  # of the orders behind another account's lots, when a name chooses the account
+WARNING_LOOKUPS_MAX: Final = 20  # of those behind the run's own lots; its stops wait meanwhile
 
 
 def choose(accounts: Sequence[models.Account], wanted: str, run_name: str) -> models.Account:
@@ -53,15 +54,17 @@ def may_hold_lots(reader: AccountReader, held: Counter[Side], strategies: Collec
     if not +held:
         return False
     untraced = held.copy()
-    for trade in _trades_since_flat(reversed(reader.new_trades(complete=False)), untraced):
+    for trade in _trades_since_flat(reversed(reader.new_trades(complete=False)), untraced, LOOKUPS_MAX):
         mark = reader.mark_of(trade.order_id)
         if mark is not None and mark.strategy in strategies:
             return True
     return or_untraced and bool(+untraced)
 
 
-def _trades_since_flat(newest_first: Iterable[models.Trade], lots: Counter[Side]) -> Iterator[models.Trade]:
-    """Yield a trade of each order that has led to these lots, for up to `LOOKUPS_MAX` orders. Each trade is taken out
+def _trades_since_flat(
+    newest_first: Iterable[models.Trade], lots: Counter[Side], orders_max: int
+) -> Iterator[models.Trade]:
+    """Yield a trade of each order that has led to these lots, for up to `orders_max` orders. Each trade is taken out
     of `lots`, which ends with the older ones.
     """
     order_ids = set()
@@ -72,8 +75,18 @@ def _trades_since_flat(newest_first: Iterable[models.Trade], lots: Counter[Side]
             if trade.order_id and trade.order_id not in order_ids:
                 order_ids.add(trade.order_id)
                 yield trade
-        if not +lots or len(order_ids) == LOOKUPS_MAX:
+        if not +lots or len(order_ids) == orders_max:
             return
+
+
+def _has_order(trade: models.Trade) -> bool:
+    return bool(trade.order_id) and not is_expiry(trade.trade_id)
+
+
+def _is_manual(order: models.Order) -> bool:
+    """Return True if neither a run nor a liquidation has placed an order."""
+    source = getattr(order, "source", "")  # a test's fake client may lack the field
+    return parse(order.client_order_id or "") is None and source != "liquidation"
 
 
 class SharingWarning:
@@ -90,21 +103,24 @@ class SharingWarning:
         self._checked: set[str] = set()  # the contracts whose earlier lots were checked
 
     def check_lots(self, positions: Iterable[models.Position]) -> None:
-        """Check the lots in the contracts that the run has begun to watch since the last call."""
+        """Check the lots in the contracts that the run has begun to watch since the last call.
+
+        Any run's lots pass, because an edit of the parameters or instruments changes a strategy's mark.
+        """
         contracts = self._trader.watches.keys() - self._checked
         self._checked |= contracts
         held = Counter({side: lots for side, lots in lots_by_side(positions).items() if lots and side[0] in contracts})
         if self._has_warned or not held:
             return
         with suppress(errors.ClientError):
-            for trade in _trades_since_flat(self._host.reader.listed_trades(), held.copy()):
-                if self._is_foreign_trade(trade, or_former=True):
+            for trade in _trades_since_flat(self._host.reader.listed_trades(), held.copy(), WARNING_LOOKUPS_MAX):
+                if _has_order(trade) and _is_manual(self._client.order(trade.order_id)):
                     side = side_of(trade)
                     self._warn(f"its position of {describe_lots(side, held[side])} includes somebody else's trades")
                     return
 
     def check_order(self, order: models.Order) -> None:
-        if not self._has_warned and self._is_foreign(order, or_former=False):
+        if not self._has_warned and self._is_foreign(order):
             self._warn(f"order {order.order_id} in {order.instrument_id} is not this strategy's")
 
     def check_trades(self, trades: Iterable[models.Trade]) -> None:
@@ -115,27 +131,20 @@ class SharingWarning:
             if trade.instrument_id not in self._trader.watches or trade.order_id in self._trader.placed:
                 continue
             with suppress(errors.ClientError):
-                if self._is_foreign_trade(trade, or_former=False):
+                if _has_order(trade) and self._is_foreign(self._client.order(trade.order_id)):
                     self._warn(f"trade {trade.trade_id} in {trade.instrument_id} is not this strategy's")
 
-    def _is_foreign_trade(self, trade: models.Trade, *, or_former: bool) -> bool:
-        if is_expiry(trade.trade_id) or not trade.order_id:
-            return False
-        return self._is_foreign(self._client.order(trade.order_id), or_former=or_former)
-
-    def _is_foreign(self, order: models.Order, *, or_former: bool) -> bool:
-        """With `or_former`, the unnamed run that this one has taken over counts as the same strategy."""
-        marks = self._host.marks
+    def _is_foreign(self, order: models.Order) -> bool:
         mark = parse(order.client_order_id or "")
         if mark is None:
-            return getattr(order, "source", "") != "liquidation"  # a test's fake client may lack the field
-        if or_former and mark.strategy == marks.former:
-            return False
-        return not marks.is_own(order.order_id, mark)
+            return _is_manual(order)
+        return not self._host.marks.is_own(order.order_id, mark)
 
     def _warn(self, finding: str) -> None:
         self._has_warned = True
         self._trader.log(
             f"warning: account {self._host.account_id} is shared: {finding}. This run may close lots or cancel orders "
-            "that are not its own. Give it an account of its own (`qaexchange account open NAME`, then --account NAME)"
+            "that are not its own, so it needs an account of its own. Close its lots before you change accounts, "
+            "because they would stay here without their stops. Then use `qaexchange account open NAME` and "
+            "--account NAME"
         )
