@@ -29,6 +29,9 @@ class Leg(SimpleNamespace):
     def holding_month(self):
         return NAME
 
+    def roll_progress(self):
+        return 0, 0
+
     def close_gaps(self):
         pass
 
@@ -44,9 +47,9 @@ def trailing(tmp_path, monkeypatch):
 
     def on_start(self):
         trader = self._trader
-        variables = module.Variables(self, [Leg(trader=trader, watch=trader.watches[NAME])])
+        variables = module.Variables(self, [Leg(trader=trader, watch=trader.watches[self.instruments[0]])])
         variables.load(lambda values, _: values["pos"])
-        vars(self).update({"pos": self.position(NAME), "highest": 0} | variables.saved)
+        vars(self).update({"pos": self.position(self.instruments[0]), "highest": 0} | variables.saved)
         owner = StopOwner(trader, trader.stops)
         owner.save_variables = lambda: variables.save(only_changes=True)
         trader.host.restore_stops(owner)

@@ -83,6 +83,10 @@ def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
     run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "cta_backtests.py cta_remainders.py cta_restarts.py")
 
 
+def test_a_template_restarts_at_any_point_of_a_roll(tmp_path: Path) -> None:
+    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "roll_restarts.py")
+
+
 @pytest.mark.timeout(900)
 @pytest.mark.slow
 def test_a_template_trades_alike_with_and_without_restarts(tmp_path: Path) -> None:

@@ -48,6 +48,7 @@ class Rolling:
         self.held: dict[Order, tuple[int, list[Request]]] = {}
         self.resent: set[Order] = set()  # those from after the last close. They wait for the lots without a time limit
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
+        self.unseen: Fill | None = None  # the last fill that `carry` includes, until a template has seen it
         self.is_own_order: Callable[[str], bool] = lambda _: True  # a live run may share its account
         self.by_side = False  # a vn.py template rolls its own side, and a native strategy the net position
         self.lots_after: dict[tuple[str, str], int] = {}  # of a live run; see `StopKeeper.count`
@@ -141,6 +142,7 @@ class Rolling:
     def filled(self, watch: Watch, fill: Fill, lots: int) -> None:
         """Note a fill, before it counts towards the month's `carry`."""
         move = self.moves[watch]
+        self.unseen = fill
         if watch.order is not None and watch.order.order_id == fill.order_id and (part := overlap(lots, watch.carry)):
             self.fills[fill] = move.old.contract.instrument_id, abs(part)
         if watch is move.new and watch.carry:

@@ -45,10 +45,11 @@ class Saved(msgspec.Struct):
     copy: int = 1
     inherited_ids: list[str] = []  # see `Marks`
     former_mark: str = ""  # likewise
+    rolling: dict[str, int] = {}  # a native strategy's position in each product whose roll has yet to finish
 
     @property
     def is_empty(self) -> bool:
-        return not (self.stops or self.has_orders or self.lots)
+        return not (self.stops or self.has_orders or self.lots or self.rolling)
 
 
 def folder() -> Path:

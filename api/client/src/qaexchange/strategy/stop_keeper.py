@@ -6,7 +6,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from string import digits
 
 from qaexchange import models
 from qaexchange.strategy import idle_runs
@@ -58,6 +59,7 @@ class StopKeeper:
             copy=marks.copy,
             inherited_ids=sorted(marks.inherited_ids),
             former_mark=marks.former,
+            rolling=self._owner.rolling_positions(),
         )
         self._file.write(saved)
 
@@ -69,6 +71,7 @@ class StopKeeper:
             self._owner = owner
             self._trimmer = StopTrimmer(self._host, self._trader, owner, self._held)
         saved = self._file.content
+        self._warn_of_unfinished_rolls(saved.rolling)
         if saved.stops or saved.has_orders:
             trades = self._host.reader.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
@@ -156,6 +159,16 @@ class StopKeeper:
                 f"warning: an earlier run has opened {direction} {lots} {name}, but ended before it had handled "
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
+
+    def _warn_of_unfinished_rolls(self, positions: Mapping[str, int]) -> None:
+        for product, expected in positions.items():
+            sides = [side for side in self._lots if side[0].rstrip(digits) == product]
+            held = sum(sign_of(side) * self._lots[side] for side in sides)
+            if held != expected:
+                self._trader.log(
+                    f"warning: the position in {product} is {held} instead of {expected}, because the last run ended "
+                    "before its roll had finished. Closed lots stay closed"
+                )
 
     def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():

@@ -84,6 +84,14 @@ class StopOwner:
         """Return the strategy's own positions. Only a template counts them."""
         return {}
 
+    def rolling_positions(self) -> dict[str, int]:
+        """Return the position in each product that is rolling, with the lots that the roll has yet to open again."""
+        return {
+            key: sum(watch.position + watch.carry for watch in (product.main, *product.former))
+            for key, product in self._trader.products.items()
+            if product.main.carry
+        }
+
     def save_variables(self) -> None:
         """Save the variables that have changed. Only a template has any."""
 

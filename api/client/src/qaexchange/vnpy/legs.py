@@ -195,6 +195,8 @@ class Adapter(Strategy):
         if leg := self.legs.get(order.instrument_id):
             if order.status == "Rejected":
                 leg.counted = NEVER  # a roll may have lost its new lots
+                if self.live and order is leg.watch.order:  # the run may end before the next tick
+                    leg.check_pos()
             self.enter_bar(order.instrument_id)
             leg.orders.on_order(order)
 
@@ -203,6 +205,8 @@ class Adapter(Strategy):
             self.enter_bar(fill.instrument_id)
             leg.orders.on_fill(fill)
         self.last_fill = fill
+        if fill is self._trader.rolling.unseen:
+            self._trader.rolling.unseen = None
 
 
 class Leg(ABC):
@@ -215,6 +219,7 @@ class Leg(ABC):
         """Add the leg to its adapter. With `by_product`, a product's symbol is its code, and not its first month."""
         self.adapter, self.trader, self.watch = adapter, adapter._trader, watch
         self.held_in = name = watch.contract.instrument_id  # the month that has the template's lots
+        self.arrived = 0  # after a restart during a roll, the part of `pos` that is in the new month already
         adapter.legs[name] = self
         self.product = None if watch.named else self.trader.products[product_key(watch.contract)]
         self.key = self.product.key if self.product else name
@@ -256,8 +261,10 @@ class Leg(ABC):
         if old.contract.instrument_id != self.held_in:
             return 0
         self.held_in = new.contract.instrument_id
-        held = sum(self.trader.host.lots(old.contract.instrument_id, self.pos > 0)) + abs(old.expired + old.carry)
-        return max(-held, min(held, round(self.pos)))
+        lots = round(self.pos) - self.arrived
+        self.arrived = 0
+        held = sum(self.trader.host.lots(old.contract.instrument_id, lots > 0)) + abs(old.expired + old.carry)
+        return max(-held, min(held, lots))
 
     def close_gaps(self) -> None:
         """Extend the scale over the rolls that it does not cover yet."""
@@ -278,10 +285,17 @@ class Leg(ABC):
     def holding_month(self) -> str:
         """Return the contract that has the template's lots, which during a roll is still the old one."""
         for former in self.product.former if self.product else ():
-            name = former.contract.instrument_id
-            if former.carry and any(self.trader.host.lots(name, former.carry < 0)):
-                return name
+            if former.carry:
+                return former.contract.instrument_id
         return self.held_in
+
+    def roll_progress(self) -> tuple[int, int]:
+        """Return the parts of `pos` that `holding_month` lacks during a roll: the lots that the roll has closed and
+        has yet to open again, and those in the new month while the old one still has some.
+        """
+        left = -sum(former.carry for former in self.product.former) if self.product else 0
+        arrived = round(self.pos) - self.watch.carry if left else 0
+        return self.watch.carry - left, arrived
 
     # Orders
 

@@ -68,6 +68,9 @@ class TemplateStops(StopOwner):
     def lots_by_month(self) -> dict[str, int]:
         return {leg.holding_month(): int(leg.pos) for leg in self._adapter.legs.values() if int(leg.pos)}
 
+    def rolling_positions(self) -> dict[str, int]:
+        return {}  # `Variables` saves the progress of a template's roll
+
     def save_variables(self) -> None:
         for variables in self._variables:
             variables.save(only_changes=True)

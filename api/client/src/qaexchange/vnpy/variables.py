@@ -17,6 +17,7 @@ from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.records import StrategyError
 from qaexchange.strategy.synced_files import SyncedFiles
+from qaexchange.strategy.trader import Trader
 from qaexchange.vnpy.legs import Leg, Scale
 
 
@@ -24,6 +25,44 @@ class _SavedLeg(msgspec.Struct):
     contract: str  # that holds its lots
     scale: Scale | None = None
     scaled_ns: int = 0
+    closed: int | None = None  # see `Leg.roll_progress`; None in the files of 0.18.0 and earlier
+    arrived: int = 0  # likewise
+
+
+class _Position:
+    """A leg's lots by month, from its last save on. During a roll, they may be in two months, and fewer than `pos`."""
+
+    def __init__(self, leg: Leg, state: _SavedLeg, pos: float) -> None:
+        self.main = leg.watch.contract.instrument_id
+        self.saved_month = state.contract
+        self.saved_pos = pos
+        self.missed = 0  # the template's own fills since the save
+        self.months = dict.fromkeys((self.saved_month, self.main), 0.0)
+        self.months[self.saved_month] += pos - (state.closed or 0) - state.arrived
+        self.months[self.main] += state.arrived
+        # An old file counts all lots in the new month as soon as the old one is closed.
+        self._includes_roll = state.closed is None and self.saved_month == self.main
+
+    def add(self, month: str, lots: int, *, by_roll: bool) -> None:
+        if not by_roll:
+            self.missed += lots
+        if not (by_roll and self._includes_roll):
+            self.months[month] += lots
+
+    def held(self, trader: Trader) -> dict[str, float]:
+        """Return the lots of each month that the account still holds."""
+        found = {}
+        for month, lots in self.months.items():
+            most = sum(trader.host.lots(month, lots > 0)) if lots and month in trader.watches else 0
+            found[month] = max(-most, min(most, lots))
+        return found
+
+    def fits(self, trader: Trader) -> bool:
+        """Return True if the account holds all lots. During a roll, some are enough, because a run without its saved
+        `pos` would leave them in the old month.
+        """
+        held = self.held(trader)
+        return held == self.months or (self.saved_month != self.main and any(held.values()))
 
 
 class Variables:
@@ -45,7 +84,7 @@ class Variables:
         self._parameters: dict[str, Any] = {}  # as the run was started
         self._edited: list[str] = []  # the parameters that had other values at the last save
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
-        self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: the template's fills since the save
+        self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: missed fills, less a roll's closed lots
         self._start = Bookmark(0)
 
     def load(self, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
@@ -120,51 +159,56 @@ class Variables:
             saved = json.loads(host.files.read(path))
             values, later = saved["variables"], saved["time_ns"] > trader.host.now_ns()
             states = msgspec.convert(saved.get("legs") or [saved], list[_SavedLeg])  # 0.12.0 had no list
-            found = [(leg, state, float(lots_of(values, leg))) for leg, state in zip(legs, states, strict=True)]
+            pairs = zip(legs, states, strict=True)
+            positions = [_Position(leg, state, float(lots_of(values, leg))) for leg, state in pairs]
             bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
             earlier = dict(saved.get("parameters", self._parameters))  # from 0.17.0
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             raise StrategyError(f"cannot read {path}: {error}; {afresh}") from None
-        missed = self._count_missed(host, bookmark, states)
-        found = [(leg, state, lots + missed[leg]) for leg, state, lots in found]
-        if later or not all(self._holds(state.contract, lots) for _, state, lots in found):
+        self._replay(host, bookmark, positions)
+        if later or not all(position.fits(trader) for position in positions):
             trader.log(f"ignoring {path}, which does not fit the account's position or the market's time")
             return
         self.saved = {key: value for key, value in values.items() if key in template.variables and value is not None}
         self._edited = [name for name, value in self._parameters.items() if repr(earlier.get(name)) != repr(value)]
         for name in self._edited:
             self.saved.pop(name, None)  # a parameter may be a variable too
-        for leg, state, lots in found:
-            leg.held_in = state.contract if lots else leg.held_in
+        for leg, state, position in zip(legs, states, positions, strict=True):
             leg.scale, leg.scaled_ns = state.scale, state.scaled_ns
             leg.close_gaps()
-            if missed[leg]:
-                trader.log(f"pos in {leg.key} is {lots:g}, including {missed[leg]:+} from orders of an earlier run")
-        self.missed_lots = missed
+            self._restore_lots(leg, position)
 
-    def _count_missed(self, host: LiveHost, bookmark: Bookmark, states: Sequence[_SavedLeg]) -> Counter[Leg]:
-        """Count the lots that the template has traded since a bookmark, and note the month that holds them now."""
-        owners = {}
-        for leg, state in zip(self._legs, states, strict=True):
-            owners[state.contract] = leg, state
-            owners[leg.watch.contract.instrument_id] = leg, state
+    def _replay(self, host: LiveHost, bookmark: Bookmark, positions: Sequence[_Position]) -> None:
+        """Add the trades that the template and its rolls have made since a bookmark."""
+        owners = {month: position for position in positions for month in position.months}
         later = host.reader.trades_after(bookmark, complete=True)
         trades = [trade for trade in later if trade.instrument_id in owners]
-        missed = Counter[Leg]()
         for trade, mark in host.reader.own_trades(trades):
-            leg, state = owners[trade.instrument_id]
-            if trade.offset == "OPEN":
-                state.contract = trade.instrument_id
-            if not mark.for_target:  # a roll leaves `pos` as it is
-                missed[leg] += trade.volume if trade.direction == "BUY" else -trade.volume
-        return missed
+            lots = trade.volume if trade.direction == "BUY" else -trade.volume
+            owners[trade.instrument_id].add(trade.instrument_id, lots, by_roll=mark.for_target)
 
-    def _holds(self, name: str, lots: float) -> bool:
-        trader = self._trader
-        return not lots or (name in trader.watches and abs(lots) <= sum(trader.host.lots(name, lots > 0)))
+    def _restore_lots(self, leg: Leg, position: _Position) -> None:
+        held = position.held(self._trader)
+        pos = sum(held.values())
+        if position.saved_month != position.main and held[position.saved_month]:
+            leg.held_in = position.saved_month
+            leg.arrived = round(held[position.main])
+        self.missed_lots[leg] = round(pos - position.saved_pos)
+        if position.missed:
+            self._trader.log(
+                f"pos in {leg.key} is {pos:g}, including {position.missed:+} from orders of an earlier run"
+            )
+        expected = position.saved_pos + position.missed
+        if round(expected - pos):
+            self._trader.log(
+                f"warning: pos in {leg.key} is {pos:g} instead of {expected:g}, because the last run ended before "
+                "its roll had finished. Closed lots stay closed"
+            )
 
     def save(self, *, only_changes: bool = False) -> None:
         if self._path is None or self._files is None:
+            return
+        if self._trader.rolling.unseen:  # the roll is ahead of the bookmark; a save follows the last fill
             return
         names = [name for name in self._template.variables if name not in ("inited", "trading")]
         bookmark = self._start
@@ -173,7 +217,7 @@ class Variables:
         saved = {
             "bookmark": msgspec.to_builtins(bookmark),
             "legs": msgspec.to_builtins(
-                [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns) for one in self._legs]
+                [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns, *one.roll_progress()) for one in self._legs]
             ),
             "parameters": self._parameters,
             "variables": _storable({name: getattr(self._template, name, None) for name in names}),

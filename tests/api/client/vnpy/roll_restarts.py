@@ -1,0 +1,152 @@
+"""A template that restarts at any point of a roll. `test_vnpy.py` runs this file with vn.py installed.
+
+The account's trades say what is right: `pos` is the lots that are still held, and those roll and keep their stop.
+"""
+
+import json
+import random
+from functools import partial
+
+import pytest
+from vnpy.trader.constant import Direction, Offset
+from vnpy_ctastrategy import CtaTemplate
+
+from tests.api.client.test_roll_restarts import CLOSED, NEW, OLD, WHOLE_ROLL, TwoMonths, interrupted_rolls
+from tests.api.client.vnpy.cta_restarts import own_variables  # noqa: F401 (a fixture)
+
+
+def template(market, sign, action):
+    """Return a template that opens five lots with a stop, and takes an action once its roll has closed some."""
+    opening, closing = (Direction.LONG, Direction.SHORT)[::sign]
+    actions = {
+        "add": (opening, Offset.OPEN, 100, 1),
+        "exit": (closing, Offset.CLOSE, 100, 1),
+        "reverse": (closing, Offset.OPEN, 100, 2),
+    }
+
+    class Holder(CtaTemplate):
+        variables = ["entry"]  # noqa: RUF012 (vn.py needs a list)
+        entry = 0
+
+        def on_init(self):
+            pass
+
+        def on_start(self):
+            market.restored = self.pos, self.entry
+
+        def on_tick(self, tick):
+            market.pos = self.pos
+            if tick.last_price == 101:
+                self.entry = 101
+                self.send_order(opening, Offset.OPEN, 101, 5)
+                self.send_order(closing, Offset.CLOSE, 100 - 10 * sign, 6, stop=True)
+            elif market.may_act and action and any(order.is_roll for order in market.resting.values()):
+                market.may_act = False
+                self.send_order(*actions[action])
+
+    return Holder
+
+
+def begin(sign=1, action="", manual=0):
+    market = TwoMonths()
+    market.may_act = True
+    run = partial(market.run, template(market, sign, action))
+    run(101)
+    market.trade(OLD, "BUY" if sign > 0 else "SELL", "OPEN", manual)
+    return market, run
+
+
+def check_restart(market, run, sign, manual=0):
+    market.may_act = False
+    lots = market.net() - sign * manual
+    own_side = market.held[OLD, sign] + market.held[NEW, sign] - manual
+    run(*[100] * 8)
+    assert market.restored == (lots, 101)
+    assert (market.held[OLD, sign], market.held[NEW, sign], market.pos) == (manual, own_side, lots)
+    run(*[100 - 10 * sign] * 4)
+    assert market.restored == (lots, 101)
+    assert market.net(NEW) * sign == market.pos * sign == min(lots * sign, 0)
+
+
+@pytest.mark.parametrize(
+    ("sign", "action", "manual"),
+    [(1, "", 0), (-1, "", 2), (-1, "add", 0), (1, "add", 2), (1, "exit", 0), (1, "reverse", 0)],
+)
+def test_a_restart_at_every_point_of_a_roll(sign, action, manual, capsys):
+    seen = set()
+    for market, run in interrupted_rolls(partial(begin, sign, action, manual)):
+        lots = market.net() - sign * manual
+        expected = market.unrolled()
+        seen.add((market.net(OLD), market.net(NEW)))
+        capsys.readouterr()
+        check_restart(market, run, sign, manual)
+        printed = capsys.readouterr().out
+        assert printed.count(CLOSED) == printed.count(f"is {lots} instead of {expected}") == (lots != expected)
+    assert len(seen) >= 6
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_many_restarts_during_one_roll(seed):
+    dice = random.Random(seed)
+    sign = dice.choice([1, -1])
+    manual = dice.choice([0, 2])
+    market, run = begin(sign, dice.choice(["", "add", "exit", "reverse"]), manual)
+    market.settle()
+    for _ in range(5):
+        market.depth = dice.randint(0, 2)
+        run(*[100] * dice.randint(1, 3), kill_at=dice.randint(1, 20))
+    market.depth = 2
+    check_restart(market, run, sign, manual)
+
+
+def test_a_kill_between_two_fills_counts_the_rolls_fill_once():
+    """The template saves at its own fill, when the roll has already counted a later one."""
+    for kill_at in range(1, 4):
+        market, run = begin()
+
+        def fill_both(market, kill_at=kill_at):
+            own, rolling = market.resting["O1"], market.resting["O2"]
+            for order in (own, rolling):
+                market.trade(order.instrument_id, order.direction, order.offset, 1, order.order_id)
+                vars(order).update(filled_volume=1, alive=False, status="Cancelled")
+            market.kill_at = kill_at
+
+        def rest(new, market=market):
+            order = TwoMonths.submit(market, new)
+            vars(order).update(alive=True, status="Accepted")
+            return order
+
+        kind = template(market, 1, "")
+        kind.on_tick = lambda self, _, market=market: len(market.resting) == 1 and self.buy(100, 1)
+        market.settle()
+        market.depth = 0
+        market.submit = rest
+        market.run(kind, 100, fill_both, 100)
+        assert (market.net(OLD), market.net(NEW)) == (4, 1)
+        del market.submit
+        market.depth = 2
+        check_restart(market, run, 1)
+
+
+def test_a_restart_after_the_new_month_was_rejected():
+    for ticks in range(1, len(WHOLE_ROLL)):
+        market, run = begin()
+        market.rejects_openings = True
+        run(*WHOLE_ROLL[:ticks])
+        market.rejects_openings = False
+        check_restart(market, run, 1)
+
+
+def test_the_files_of_0_18_0_leave_no_lots_behind(tmp_path):
+    for market, run in interrupted_rolls(begin):
+        (path,) = tmp_path.rglob(f"Holder-A1-{market.user.created_at_ns:x}-*.json")
+        saved = json.loads(path.read_text())
+        saved["legs"] = [{"contract": saved["legs"][0]["contract"], "scale": None, "scaled_ns": 0}]
+        path.write_text(json.dumps(saved))
+        lots = market.net()
+        is_known = market.net(OLD) or lots == 5  # such a file does not say how many lots the new month has opened
+        run(*[100] * 8)
+        assert (market.restored[0], market.net(OLD), market.net(NEW)) == (lots, 0, lots)
+        assert market.restored[1] == 101 or not is_known
+        run(*[90] * 4)
+        assert not +market.held
