@@ -130,8 +130,12 @@ class Columns(NamedTuple):
 
     @property
     def ignored(self) -> list[str]:
-        """The titles of the columns that the reader ignores in a file of bars, except for a frame's index."""
-        used = {place for field, place in self.places.items() if not field.startswith(("bid", "ask"))}
+        """The titles of the columns that the reader ignores, except for a frame's index and CTP's fields in ticks."""
+        used = set(self.places.values())
+        if self.has_bars:
+            used -= {place for field, place in self.places.items() if field.startswith(("bid", "ask"))}
+        else:
+            used |= {place for place, title in enumerate(self.titles) if title.strip() in CTP_TITLES}
         prefix = f"{self.instrument}." if self.instrument else ""  # `--columns` takes a title without it
         titles = (title.strip().removeprefix(prefix) for place, title in enumerate(self.titles) if place not in used)
         return [title for title in titles if title not in (*_INDEX_TITLES, "__index_level_0__")]

@@ -296,7 +296,7 @@ class Recording:
             waiting: list[Piece] = []  # chunks of bars, until their length is known
             if has_bars:
                 self._odd_bars.append(OddBars(table, self.report))
-                self._note_ignored_columns(table)
+            self._note_ignored_columns(table)
             for chunk in reader.chunks():
                 chunk = self._with_decades(chunk, reader.symbols)
                 chunk = self._rounded(chunk, table) if options.round else chunk

@@ -285,7 +285,10 @@ def _summarize(source: DayRows, facts: dict[str, Any], prices: dict[str, int], *
     levels = [int(name[-1]) for name in BOOK_PRICES if name in source.rows.columns]
     depth = max(levels) if facts["deep"] else min(len(levels), 1)
     if earlier:
-        source.note("a day begins in mid-session, so the volume of its first row is not counted as trades")
+        source.report.note(
+            "a day begins in mid-session, so the volume of its first row is not counted as trades",
+            f"{source.day.contract.instrument_id} on {source.day.trading_day}",
+        )
     if not facts["volume"]:
         if "volume" not in source.rows.columns:
             source.note("there is no volume, so there are quotes but no trades")

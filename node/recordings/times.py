@@ -162,9 +162,12 @@ class Times:
 
         timed = text("hour").is_not_null()
         invalid = (number("hour") > 24) | (number("minute") > 59) | (number("second") > 59)
+        problem = "expected a time like 09:30:00.5"
         if not self._table.columns.has_bars:
             invalid |= ~timed
-        self._check(rows, invalid, self._field, "expected a time like 09:30:00.5")
+            if not rows.select(timed.any()).item():
+                problem += " (if another column has it, give --columns TITLE=time)"
+        self._check(rows, invalid, self._field, problem)
         half = pl.coalesce(text("meridiem").str.to_lowercase(), text("half"))
         hour = (
             pl.when(half.is_null())
@@ -199,7 +202,7 @@ class Times:
                 self._night_date or "trading",
             )
         else:
-            problem = "the rows have no date; give their trading day with --day"
+            problem = "the rows have no date; give their trading day with --day, or --columns TITLE=date"
             raise RecordingError(problem, self._table.name, rows[LINE][0], self._table.columns.label(self._field))
         rows = rows.with_columns(day=dated)
         day = pl.col("day")

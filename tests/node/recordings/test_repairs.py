@@ -7,6 +7,7 @@ from datetime import date, datetime, timedelta
 import pytest
 
 from node.recordings.bar_paths import merged
+from node.recordings.errors import RecordingError
 from node.recordings.model import DAILY
 
 HEADER = "symbol,datetime,open,high,low,close,volume,turnover,open_interest"
@@ -87,6 +88,36 @@ def test_ignored_columns_are_named_until_an_option_reads_them(read):
     found, _ = read(text, columns="opeinterest=open_interest")
     assert found.days[0].open_interest == 700
     assert "opeinterest" not in "".join(found.report.findings())
+
+
+def test_a_tick_files_ignored_columns_are_named_unless_they_are_ctps(read):
+    text = "symbol,datetime,last,volume,bid1,bid_volume1,opeinterest,AveragePrice\n"
+    text += "TA2301,2022-04-06 09:00:01,5900,1,5898,1,700,5900"
+    assert "ignored columns: 'opeinterest';" in "".join(read(text)[0].report.findings())
+    assert "ignored" not in "".join(read(text, columns="opeinterest=open_interest")[0].report.findings())
+
+
+def test_a_day_that_lacks_its_night_is_named(read):
+    rows = ["TA2301,2022-04-07 09:00:01,5900,600", "TA2301,2022-04-07 09:00:02,5902,1000"]
+    found, _ = read("\n".join(["symbol,datetime,last,total_volume", *rows]))
+    assert "CZCE.TA301 on 20220407: a day begins in mid-session" in "".join(found.report.findings())
+
+
+@pytest.mark.parametrize(
+    ("titles", "option"), [("date,dataTime", "dataTime=time"), ("dataDate,time", "dataDate=date")], ids=["time", "date"]
+)
+def test_the_error_about_an_unknown_title_of_the_time_names_its_option(read, titles, option):
+    text = f"symbol,{titles},last,volume\nTA2301,2022-04-06,09:00:01,5900,1"
+    with pytest.raises(RecordingError, match=f"--columns TITLE={option.partition('=')[2]}"):
+        read(text)
+    assert read(text, columns=option)[0].days[0].trading_day == 20220406
+
+
+def test_round_gets_past_a_price_between_ticks_outside_trading_hours(read):
+    text = "symbol,datetime,last,volume\nTF1706,2017-03-21 07:00:00,99.313,0\nTF1706,2017-03-21 09:15:01,99.31,1"
+    with pytest.raises(RecordingError, match="--round"):
+        read(text)
+    assert read(text, round=True)[0].days[0].rows == 1
 
 
 def test_files_whose_titles_name_their_contracts_share_one_line_of_ignored_columns(read):
