@@ -10,6 +10,7 @@ from functools import partial
 import pytest
 from vnpy.trader.constant import Direction, Offset
 from vnpy_ctastrategy import CtaTemplate
+from vnpy_portfoliostrategy import StrategyTemplate
 
 from tests.api.client.test_roll_restarts import CLOSED, NEW, OLD, WHOLE_ROLL, TwoMonths, interrupted_rolls
 from tests.api.client.vnpy.cta_restarts import own_variables  # noqa: F401 (a fixture)
@@ -97,6 +98,42 @@ def test_many_restarts_during_one_roll(seed):
         run(*[100] * dice.randint(1, 3), kill_at=dice.randint(1, 20))
     market.depth = 2
     check_restart(market, run, sign, manual)
+
+
+@pytest.mark.parametrize("action", ["", "add"])
+def test_a_stop_that_triggers_right_after_the_restart_closes_both_months(action):
+    for market, run in interrupted_rolls(partial(begin, 1, action)):
+        market.may_act = False
+        run(*[90] * 9)
+        assert (+market.held, market.pos) == ({}, 0)
+
+
+def test_a_portfolios_target_falls_with_its_pos():
+    class Basket(StrategyTemplate):
+        def on_init(self):
+            pass
+
+        def on_bars(self, bars):
+            pass
+
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.set_target(tick.vt_symbol, 5)
+                self.buy(tick.vt_symbol, 101, 5)
+            seen.append((self.get_pos(tick.vt_symbol), self.get_target(tick.vt_symbol)))
+
+    def begin_basket():
+        market = TwoMonths()
+        market.run(Basket, 101)
+        return market, partial(market.run, Basket)
+
+    seen = []
+    for market, run in interrupted_rolls(begin_basket):
+        lots = market.net()
+        seen.clear()
+        run(*[100] * 8)
+        assert set(seen) == {(lots, lots)}
+        assert (market.net(OLD), market.net(NEW)) == (0, lots)
 
 
 def test_a_kill_between_two_fills_counts_the_rolls_fill_once():

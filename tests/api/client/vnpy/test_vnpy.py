@@ -84,7 +84,7 @@ def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
 
 
 def test_a_template_restarts_at_any_point_of_a_roll(tmp_path: Path) -> None:
-    run_with((*PACKAGES, *CTA_PACKAGES), tmp_path, "roll_restarts.py")
+    run_with(BOTH_ENGINES, tmp_path, "roll_restarts.py")
 
 
 @pytest.mark.timeout(900)

@@ -51,7 +51,7 @@ class _Position:
 
     def held(self, trader: Trader) -> dict[str, float]:
         """Return the lots of each month that the account still holds."""
-        found = {}
+        found: dict[str, float] = {}
         for month, lots in self.months.items():
             most = sum(trader.host.lots(month, lots > 0)) if lots and month in trader.watches else 0
             found[month] = max(-most, min(most, lots))
