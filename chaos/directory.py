@@ -88,7 +88,8 @@ def starvation(run: Run, verdict: Verdict | None) -> str:
         return ""
     cores = "1 core" if run.cores == 1 else f"{run.cores} cores"
     starved = f"the machine was starved of CPU time (load average {run.load_max:.0f} on {cores})"
-    if verdict is not None and verdict.violations:
+    findings = verdict.program.findings if verdict is not None and verdict.program is not None else ()
+    if (verdict is not None and verdict.violations) or any(finding.proven for finding in findings):
         return f"{starved}, but that excuses no violation: wrong or lost data is a bug under any load"
     return f"{starved}, which can cause timeouts; repeat the run on a quieter machine"
 

@@ -28,7 +28,7 @@ GUARANTEES: Final = (
     Guarantee(
         "power-cut",
         "an acknowledged command survives a power cut",
-        "all running nodes lose unsynced data at once, and they are a majority",
+        "all nodes lose unsynced data at once",
         "power-loss on all nodes",
     ),
     Guarantee("retry", "a retry runs once", "a committed request is sent again", "kill or hang-disk"),
@@ -41,7 +41,7 @@ GUARANTEES: Final = (
     Guarantee(
         "hung-leader",
         "a hung leader is replaced",
-        "the leader's disk hangs for longer than max_outage, while a majority works and no other fault hits the leader",
+        "the leader's disk hangs for longer than max_outage, while no other fault hits the leader or a majority",
         "hang-disk for longer than max_outage",
     ),
     Guarantee("catch-up", "a node catches up", "it restarts behind the others, or installs a snapshot", "kill"),

@@ -165,19 +165,19 @@ async def run_on_cluster(
     other logs come from backups, and the administrator funds the accounts.
     """
     options = ["--config", str(config.path), "--seed", str(seed), "--duration", f"{seconds:g}"]
-    async with StatusPoller(config) as poller:
-        releases = {view.release for view in (await poller.look()).views}
     run = Run(
         scenario="attached",
         name=f"cluster {config.id}",
         what=f"Clients trade for {seconds:g} seconds on a running cluster. Other tools may inject faults.",
         seed=seed,
         command=shlex.join([*COMMAND, "attach", *options]),
-        release=" and ".join(sorted(releases)),
         raft=asdict(config.raft),
     )
+    releases: set[str] = set()
 
     async def act(watched: Watcher) -> None:
+        async with StatusPoller(config) as poller:
+            releases.update(view.release for view in (await poller.look()).views)
         first_index = 0  # of the first request that the history records
 
         def note(line: int, record: AnyRecord) -> None:
@@ -202,7 +202,10 @@ async def run_on_cluster(
             async with traffic(config, urls, to, seed, size, note, Attached(admin if admin_token else None, fetch)):
                 await trio.sleep(seconds)
 
-    return await _recorded(run, to, act, watcher)
+    run = await _recorded(run, to, act, watcher)
+    run = replace(run, release=" and ".join(sorted(releases)))
+    directory.save(to, run)
+    return run
 
 
 async def _recorded(run: Run, to: Path, act: Callable[[Watcher], Awaitable[None]], watcher: Watcher | None) -> Run:

@@ -137,6 +137,7 @@ def timeline(records: Iterable[AnyRecord]) -> Timeline:
                 made.notes.append((record.at_s, record.text))
             case _:
                 pass
+    made.nodes = dict(sorted(made.nodes.items()))
     _slice(made, answered, latencies, counts)
     _silences(made, answered, load_end_s)
     _add_outages(made.blows, meter)

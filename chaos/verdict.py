@@ -169,6 +169,7 @@ def judge(directory: Path) -> Verdict:
         program = judge_program(facts, directory)
     passed = valid and not violations and not (outage is not None and outage.is_exceeded)
     tested = coverage.counts(evidence.log.installs, has_log="log" in validity.evidence)
+    notes += [f"what the run tested was not counted: {one.message}" for one in coverage.violations]
     longest = meter.longest_under_load()
     return Verdict(valid, passed, violations, figures, notes, not_run, program, outage, longest, tested)
 

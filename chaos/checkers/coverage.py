@@ -34,7 +34,7 @@ class Coverage(Checker):
         self._lost_entries = _LostEntries()
         self._retries = _Retries()
         self._deposed_reads = _DeposedReads()
-        self._power_cuts = _PowerCuts()
+        self._power_cuts = 0
         self._hung_leaders = _HungLeaders()
         self._restarts = _Restarts()
 
@@ -46,7 +46,7 @@ class Coverage(Checker):
         self._lost_entries.record(record)
         self._retries.record(record)
         self._deposed_reads.record(record, self._setup)
-        self._power_cuts.record(record, self._setup)
+        self._power_cuts += _is_power_cut_of_all(record, self._setup)
         self._hung_leaders.record(record, self._setup)
         self._restarts.record(record)
 
@@ -62,7 +62,7 @@ class Coverage(Checker):
         has_faults = self._setup is not None and not self._setup.is_attached
         counts = {
             "commit": self._lost_entries.count() if has_log else None,
-            "power-cut": self._power_cuts.count if has_faults else None,
+            "power-cut": self._power_cuts if has_faults else None,
             "retry": self._retries.count if has_log else None,
             "reads": self._deposed_reads.count,
             "hung-leader": self._hung_leaders.count if has_faults else None,
@@ -164,34 +164,21 @@ class _DeposedReads:
             if seen.role != "leader" or seen.commit_index >= read.missed_index:
                 del self._reads[op]
             elif seen.at_s >= read.claimed_s + CLAIM_S:
-                self._deposed.add((seen.node, seen.term))
+                self._count_if_deposed(seen.node)
             else:
                 read.claimed_s = min(read.claimed_s, seen.at_s)
 
     def _record_answer(self, done: Done) -> None:
         read = self._reads[done.op]
         if done.outcome == "ok" and done.applied_index < read.missed_index:
-            self._deposed.add((read.node, self._terms.get(read.node, 0)))
+            self._count_if_deposed(read.node)
         if not done.code:  # otherwise the node refused it, perhaps while it still claims to lead
             del self._reads[done.op]
 
-
-class _PowerCuts:
-    """Counts the power cuts that leave no node running. A node that survives would hide what the others lost."""
-
-    def __init__(self) -> None:
-        self.count = 0
-        self._stopped: set[str] = set()
-
-    def record(self, record: AnyRecord, setup: Setup) -> None:
-        if isinstance(record, Seen) and record.problem == NOT_RUNNING:
-            self._stopped.add(record.node)
-        elif isinstance(record, Seen):
-            self._stopped.discard(record.node)
-        elif isinstance(record, Fault) and (record.name, record.phase) == ("power loss", "verified"):
-            names = set(setup.nodes.values())
-            hit = _nodes_of(record, names)
-            self.count += 2 * len(hit) > len(names) and hit | self._stopped >= names
+    def _count_if_deposed(self, node: str) -> None:
+        """A new leader is behind its predecessor too, until it has committed an entry."""
+        if node in self._terms and self._terms[node] < max(self._terms.values()):
+            self._deposed.add((node, self._terms[node]))
 
 
 class _HungLeaders:
@@ -217,10 +204,10 @@ class _HungLeaders:
             self._leader = max(self._leader, (record.term, record.node))
         elif isinstance(record, Majority):
             self._has_majority = record.exists
-            self._end_excused(record.at_s)
+            self._end_excused(record.at_s, len(setup.nodes))
         elif isinstance(record, Fault) and record.target != THE_PROGRAM:
             self._record_fault(record, set(setup.nodes.values()))
-            self._end_excused(record.at_s)
+            self._end_excused(record.at_s, len(setup.nodes))
 
     def _record_fault(self, fault: Fault, names: set[str]) -> None:
         if fault.phase == "injected":
@@ -235,10 +222,11 @@ class _HungLeaders:
             self._active.pop(fault.number, None)
             self._end(fault.number, fault.at_s)
 
-    def _end_excused(self, at_s: float) -> None:
+    def _end_excused(self, at_s: float, node_count: int) -> None:
         for number, leader in tuple(self._hangs.items()):
-            is_hit = any(leader in hit for other, hit in self._active.items() if other != number)
-            if is_hit or not self._has_majority:
+            hit = {node for other, nodes in self._active.items() if other != number for node in nodes}
+            could_lose_election = leader in hit or 2 * len(hit) > node_count
+            if could_lose_election or not self._has_majority:
                 self._end(number, at_s)
 
     def _end(self, number: int, at_s: float) -> None:
@@ -269,6 +257,14 @@ class _Restarts:
             self.count += record.node in self._behind
             self._behind.discard(record.node)
             self._stopped_at.pop(record.node, None)
+
+
+def _is_power_cut_of_all(record: AnyRecord, setup: Setup) -> bool:
+    """A node that keeps its power has every entry, and would hide what the others have lost."""
+    if not isinstance(record, Fault) or (record.name, record.phase) != ("power loss", "verified"):
+        return False
+    names = set(setup.nodes.values())
+    return _nodes_of(record, names) == names
 
 
 def _nodes_of(fault: Fault, names: Collection[str]) -> set[str]:

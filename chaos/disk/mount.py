@@ -157,8 +157,10 @@ class MountedDisk:
 
 def _unmount(mountpoint: Path) -> None:
     """Unmount a FUSE disk. `--force` ends its server even if a file is open, or another mount namespace has a copy."""
-    command = ["umount", "--force", "--lazy", str(mountpoint)]
     try:
-        subprocess.run(command, check=False, capture_output=True, timeout=END_TIMEOUT_S)  # noqa: S603
+        for options in (["--force", "--lazy"], ["--lazy"]):  # a user namespace may not allow the first
+            command = ["umount", *options, str(mountpoint)]
+            if subprocess.run(command, check=False, capture_output=True, timeout=END_TIMEOUT_S).returncode == 0:  # noqa: S603
+                return
     except subprocess.TimeoutExpired:
         raise DiskError(f"{mountpoint}: the FUSE disk could not be unmounted within {END_TIMEOUT_S:g} s") from None

@@ -7,7 +7,6 @@ from typing import Final
 
 import trio
 
-from chaos.faults import NotInjected
 from chaos.faults.process import Kill, Pause
 from chaos.faults.tcp import Hold
 from chaos.harness import Harness
@@ -15,7 +14,6 @@ from chaos.traffic import Traffic
 from chaos.watch import last_index, record_status
 from node.observability.cluster_status import StatusPoller
 
-AHEAD_TIMEOUT_S: Final = 5.0  # a leader logs a client's write at once, or never if it knows that it is cut off
 ANSWER_S: Final = 0.1  # for a request or a response to cross the loopback on a busy machine
 SUCCESSOR_TIMEOUT_S: Final = 15.0  # besides the election timeout; the clients must first give up on the old leader
 STATUS_TIMEOUT_S: Final = 5.0
@@ -37,11 +35,11 @@ class IsolateAndKill:
     async def inject(self, harness: Harness) -> None:
         isolation = Hold([self.target])
         await isolation.inject(harness)
-        interval_s = min(ANSWER_S, harness.config.raft.election_min_ms / 3000)  # the leader will soon step down
+        patience_s = harness.config.raft.election_max_ms / 1000  # the leader then steps down, and logs nothing more
         async with StatusPoller(harness.config) as poller:
-            with trio.move_on_after(AHEAD_TIMEOUT_S):
+            with trio.move_on_after(patience_s):
                 while self._ahead <= 0:
-                    await trio.sleep(interval_s)
+                    await trio.sleep(min(ANSWER_S, patience_s / 5))
                     self._ahead = await self._entries_ahead(harness, poller)
         await trio.sleep(ANSWER_S)  # a wrong acknowledgement must reach its client
         await Kill(self.target).inject(harness)
@@ -57,9 +55,9 @@ class IsolateAndKill:
 
     async def verify(self, harness: Harness) -> str:
         ending = await Kill(self.target).verify(harness)
-        if self._ahead <= 0:
-            raise NotInjected(f"{self.target} logged no entry after it was cut off, so the fault is only a plain kill")
         await _wait_for_successor(harness, self.traffic)
+        if self._ahead <= 0:  # the verdict then counts no test
+            return f"{ending}, but was not seen with an entry that no other node had"
         entries = "1 entry" if self._ahead == 1 else f"{self._ahead} entries"
         return f"{ending}, with {entries} that no other node had"
 

@@ -223,6 +223,10 @@ def _wrong_receipts() -> Iterator[None]:
         yield
 
 
+def _forget_requests() -> AbstractContextManager[Any]:
+    return mock.patch.multiple(idempotency.IdempotencyKeys, remember=lambda *_: None, remember_order=lambda *_: None)
+
+
 def _skip_unknown_rules(state: State, command: RaiseRules, raw: bytes, events: list[Event]) -> None:
     if len(state.levels) < command.level == state.rules.level + 1:
         events.append(RulesRaised(command.level))
@@ -345,7 +349,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "skipped-request-record",
         "the exchange does not remember its requests",
-        _replaced(idempotency.IdempotencyKeys, "remember", lambda self, state, request_id, request: None),
+        _forget_requests,
         quick=True,
     ),
     Mutation(

@@ -16,6 +16,7 @@ from node.exchange.events import RequestRepeated
 
 NAMES = ["n1", "n2", "n3"]
 SETUP = Setup(0, {f"http://{name}": name for name in NAMES})
+MINOR_TARGETS = ["n3", "n3, 80 ms away"]  # a fault there cannot depose n1
 WRITE = Invoke(0, 0, "trader", "deposit", {"account_id": "A"})
 
 
@@ -116,21 +117,18 @@ def claim(at_s, commit_index=10, role="leader"):
     ],
 )
 def test_a_read_counts_if_a_deposed_leader_had_to_handle_it(records, expected):
-    assert counts(records)["reads"] == expected
+    assert counts([claim(0.5), Seen(0.9, "n2", "leader", 2, 19), *records])["reads"] == expected
 
 
-@pytest.mark.parametrize(
-    ("before", "target", "expected"),
-    [
-        ([], "n1, n2, n3", 1),
-        ([], "n1, n2", 0),
-        ([down(1, "n3")], "n1, n2", 1),
-        ([down(1, "n3"), Seen(2, "n3", "follower")], "n1, n2", 0),
-        ([down(1, "n2"), down(1, "n3")], "n1", 0),
-    ],
-)
-def test_a_power_cut_counts_if_it_hits_a_majority_and_leaves_no_node(before, target, expected):
-    assert counts([*before, *fault(1, "power loss", target, 5, 7)])["power-cut"] == expected
+def test_a_new_leader_that_has_not_committed_yet_is_not_deposed():
+    old = Seen(0.5, "n2", "leader", 1, 20)
+    new = [Seen(at_s, "n1", "leader", 2, 19) for at_s in (3, 3.2, 3.4)]
+    assert counts([old, ACKNOWLEDGED, READ, *new])["reads"] == 0
+
+
+@pytest.mark.parametrize(("target", "expected"), [("n3, n1, n2", 1), ("n1, n2", 0)])
+def test_a_power_cut_counts_if_it_hits_all_nodes(target, expected):
+    assert counts(fault(1, "power loss", target, 5, 7))["power-cut"] == expected
 
 
 @pytest.mark.parametrize("first_seed", [0, 200])
@@ -144,9 +142,10 @@ def test_a_hung_disk_counts_if_a_leader_that_stayed_would_exceed_the_limit(first
         records += fault(1, "hung disk", hung, hang.start, hang.stop)
         excused = set()  # the seconds in which the leader could have changed anyway, or no node could have led
         for number in range(2, rng.randint(2, 4)):
-            target, start = rng.choice(["n1", "n3", "n3, 80 ms away", "9% between all nodes"]), rng.randint(5, 20)
+            target = rng.choice([*MINOR_TARGETS, "n1", "n2, n3", "9% between all nodes"])
+            start = rng.randint(5, 20)
             records += fault(number, "other", target, start + 0.25, start + 2.75)
-            excused.update(range(start, start + 3) if "n3" not in target else ())
+            excused.update(range(start, start + 3) if target not in MINOR_TARGETS else ())
         if rng.random() < 0.3:
             start = rng.randint(5, 20)
             records += [Majority(start + 0.25, exists=False), Majority(start + 0.75, exists=True)]

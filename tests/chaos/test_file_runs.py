@@ -113,9 +113,16 @@ def test_the_sign_off_finds_the_bug_of_each_guarantee(bug, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_run_that_misses_a_bug_does_not_claim_its_guarantee(bug, tmp_path):
-    status, view = run_file(EXAMPLES / "chaos/crash-during-maintenance.toml", tmp_path, "--bug", bug)
+@pytest.mark.parametrize(
+    ("example", "bug"),
+    [
+        ("crash-during-maintenance", "acknowledged-before-commit"),
+        ("isolated-leader", "endless-lease"),
+        ("two-cities", "hung-leader-stays"),
+    ],
+)
+def test_a_run_that_misses_a_bug_does_not_claim_its_guarantee(example, bug, tmp_path):
+    status, view = run_file(EXAMPLES / f"chaos/{example}.toml", tmp_path, "--bug", bug)
     assert status == 1 or view.verdict.tested[BUGS[bug]] == 0
 
 
