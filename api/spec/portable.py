@@ -9,6 +9,7 @@ import msgspec
 
 DECIMAL: Final[dict[str, Any]] = {"type": "number", "format": "decimal"}
 _INT32_MAX: Final = 2**31 - 1
+_JAVASCRIPT_INTEGER_MAX: Final = 2**53 - 1
 
 
 def portable(schema: Any) -> Any:
@@ -39,6 +40,9 @@ def query_parameter(schema: dict[str, Any]) -> dict[str, Any]:
     """Return the schema of a query parameter. One that takes a text or an integer is a text, as it is in the URL."""
     if _is_text_or_integer(schema):
         return next(choice for choice in schema["anyOf"] if choice.get("type") == "string")
+    default = schema.get("default")
+    if isinstance(default, int) and abs(default) > _JAVASCRIPT_INTEGER_MAX:
+        schema = _without(schema, "default")  # `/docs` would round it, and send a value that is out of range
     return _without(schema, "description", "examples")
 
 

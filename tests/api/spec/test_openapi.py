@@ -159,6 +159,24 @@ async def test_every_route_documents_its_input_and_permissions(node: Node) -> No
     assert len(ids) == sum(len(methods) for methods in document["paths"].values())
 
 
+def test_every_default_of_a_query_is_accepted_after_javascript_has_rounded_it() -> None:
+    """`/docs` sends every default, and JavaScript reads all numbers as floats."""
+    paths = msgspec.json.decode(rest_document(rest.ROUTES))["paths"]
+    schemas = {
+        (path, parameter["name"]): parameter["schema"]
+        for path, operations in paths.items()
+        for operation in operations.values()
+        for parameter in operation["parameters"]
+        if parameter["schema"].get("default") is not None
+    }
+    assert schemas["/api/order/account/{account_id}", "page_size"]["default"] == 50
+    for name, schema in schemas.items():
+        default = schema["default"]
+        sent = int(float(default)) if type(default) is int else default
+        assert sent == default, name
+        assert jsonschema_rs.is_valid(schema, sent), name
+
+
 async def test_the_root_identifies_the_service_and_links_its_documentation(node: Node) -> None:
     async with client(node) as http:
         reported = (await http.get("/")).json()["data"]
