@@ -27,12 +27,32 @@ def pin_sort_keys(tree: exp.Expr) -> None:
             _sort_by_inputs(query, order, distinct)
         elif not query.is_star:
             _sort_by_positions(query.selects, order)
-        _cast_numeric_choices(order)
+        _cast_numeric_choices(order, _group_keys(query))
 
 
-def _cast_numeric_choices(order: exp.Order) -> None:
-    """Give `CASE … THEN 1 ELSE 0 END` a type. Polars leaves it open, and then fails to sort by it and another key."""
-    for node in list(order.walk(prune=lambda node: isinstance(node, exp.AggFunc | exp.Window | exp.Query))):
+def _group_keys(query: exp.Query) -> list[exp.Expr]:
+    """Return the expressions that a query groups by, including the results that it names by position or alias."""
+    group = query.args.get("group")
+    if group is None:
+        return []
+    keys = list(group.expressions)
+    for position, result in enumerate(query.selects, 1):
+        is_named = any(isinstance(key, exp.Column) and key.name == result.alias for key in group.expressions)
+        if is_named or exp.Literal.number(position) in group.expressions:
+            keys.append(result.unalias())
+    return keys
+
+
+def _cast_numeric_choices(order: exp.Order, group_keys: list[exp.Expr]) -> None:
+    """Give `CASE … THEN 1 ELSE 0 END` a type. Polars leaves it open, and then fails to sort by it and another key.
+
+    Nothing inside a group key is cast, because polars would no longer recognise that key.
+    """
+
+    def stays_whole(node: exp.Expr) -> bool:
+        return isinstance(node, exp.AggFunc | exp.Window | exp.Query) or node in group_keys
+
+    for node in list(order.walk(prune=stays_whole)):
         if not isinstance(node, exp.Case | exp.If) or node.arg_key == "ifs":
             continue
         name = _OPEN_TYPES.get(type_of(node).base)

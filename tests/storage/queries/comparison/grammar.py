@@ -140,6 +140,11 @@ RULES = {
         "price {op} (SELECT MAX(x.price) FROM trades x WHERE x.trading_day = t.trading_day AND x.volume = {n})",
         "{date} {op} (SELECT MAX({day}) FROM trades WHERE log_index < 30)",
     ],
+    "choice": ["CASE WHEN {bool} THEN 1 ELSE -1 END", "IF({bool}, 2, 0)", "CASE seq WHEN 0 THEN 1 WHEN 1 THEN 5 END"],
+    "weighted": [
+        "{choice}", "({choice} + 1)", "(volume * {choice})", "({int} - {choice})", "(price * {choice})",
+        "CASE WHEN {bool} THEN {choice} ELSE 7 END",
+    ],
     "rows": ["{source} AS t", "{source} AS t WHERE {bool}"],
     "keyed": ["(SELECT {int} % 9 AS k, COUNT(*) AS n FROM {rows} GROUP BY 1)"],
     "query": [
@@ -153,6 +158,8 @@ RULES = {
         "SELECT {value} AS k, {aggregate} AS a, {aggregate} AS b FROM {rows} GROUP BY k ORDER BY 1 {way} LIMIT 50",
         "SELECT {value1} AS k, {aggregate} FROM {rows} GROUP BY {value1}, direction HAVING SUM({int}) > {n}",
         "SELECT volume, SUM({int}) FROM {rows} GROUP BY 1 ORDER BY MAX({int}) {way}, volume LIMIT 5",
+        "SELECT {weighted1} AS k, COUNT(*) FROM {rows} GROUP BY 1 ORDER BY {weighted1} {way} LIMIT 20",
+        "SELECT seq, COUNT(*) FROM {rows} GROUP BY {weighted1}, seq ORDER BY {weighted1} {way}, seq LIMIT 20",
         "SELECT log_index, seq, {window} AS a, {window} AS b, {window} AS c FROM {rows}",
         "SELECT {window} FROM {rows} ORDER BY log_index, seq LIMIT 40",
         "SELECT log_index, seq, {total}({number}) OVER w AS a FROM {rows} WINDOW w AS ({in_order} {frame})",

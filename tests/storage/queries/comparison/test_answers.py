@@ -114,6 +114,31 @@ def test_a_sort_key_may_choose_between_numbers(databases, text, key):
 
 
 @pytest.mark.parametrize(
+    "key",
+    [
+        "volume * IF(direction = 'BUY', 1, -1)",
+        "volume * CASE direction WHEN 'BUY' THEN 1 ELSE -1 END",
+        "IF(volume > 2, 1, 0)",
+        "IF(volume > 2, 1, 0) + 1",
+        "CASE WHEN volume > 2 THEN 1 ELSE CASE WHEN volume > 1 THEN 2 ELSE 0 END END",
+    ],
+)
+@pytest.mark.parametrize(
+    "text",
+    [
+        "SELECT {key} AS k, COUNT(*) FROM trades GROUP BY {key} ORDER BY {key}",
+        "SELECT {key} AS k, COUNT(*) FROM trades GROUP BY 1 ORDER BY {key} DESC LIMIT 3",
+        "SELECT {key} AS k, seq, COUNT(*) FROM trades GROUP BY k, seq ORDER BY {key}, seq LIMIT 9",
+        "SELECT {key} AS k, COUNT(*) FROM trades GROUP BY 1 ORDER BY IF(COUNT(*) > 9, 0, 1), {key} LIMIT 9",
+        "SELECT {key} AS k, volume, direction FROM trades GROUP BY 2, 3 ORDER BY {key}, volume, direction LIMIT 9",
+    ],
+)
+def test_a_sort_key_may_repeat_a_group_key_that_chooses_between_numbers(databases, text, key):
+    query = text.format(key=key)
+    assert difference(databases.ours(query).rows(), databases.theirs(query), ordered=True) is None
+
+
+@pytest.mark.parametrize(
     ("expression", "name", "dtype", "value"),
     [
         ("7 / 2", "literal", pl.Float64, 3.5),
