@@ -34,15 +34,18 @@ def command_for(
 ) -> C:
     """Build an order command for `name`, which is an instrument id or a product code. Raises ApiError.
 
-    A product code stands for its main contract, with two exceptions. A retry (`first` is the stored result of its
-    idempotency key) goes to the contract of the first attempt, so that it returns the first result. An order that
-    closes a long (`closes` 1) or a short position (-1) goes to the contract in which the account holds it.
+    A retry (`first` is the stored result of its idempotency key) goes to the contract of the first attempt, even after
+    a roll or an expiry, so that it returns the first result. Otherwise a product code stands for its main contract,
+    except that an order that closes a long (`closes` 1) or a short position (-1) goes to the contract in which the
+    account holds it.
     """
     contracts = queries_state.product_contracts(machine, name)
+    if first is not None:
+        original = first_attempt(first, contracts or queries_state.instruments_named(machine, name), make)
+        if original is not None:
+            return original
     if not contracts:
         return make(queries_state.instrument(machine, name, ended_codes=False))
-    if first is not None and (original := first_attempt(first, contracts, make)) is not None:
-        return original
     main = queries_state.instrument(machine, name)
     held = products.held(account, contracts, closes) if closes else []
     if not held or main in held:
@@ -55,9 +58,9 @@ def command_for(
 
 
 def first_attempt(first: Request, contracts: Sequence[Instrument], make: Callable[[Instrument], C]) -> C | None:
-    """Rebuild the command of a retried order that names a futures product instead of a specific contract.
+    """Rebuild the command of a retried order whose name, such as a product code, can stand for several contracts.
 
-    Try the product's newest contracts until the command's checksum equals the one stored for the `first` attempt.
+    Try the newest of those contracts until the command's checksum equals the one stored for the `first` attempt.
     Return None if none matches.
     """
     for contract in reversed(contracts[-RETRY_CANDIDATES_MAX:]):

@@ -74,7 +74,7 @@ def instrument(machine: Machine, instrument_id: str, *, ended_codes: bool = True
     if found is not None:
         return found
     requested = instrument_id.casefold()
-    named = [machine.instruments[name] for name in INDEX.of(machine).names.get(requested, ())]
+    named = instruments_named(machine, instrument_id)
     candidates = [one for one in named if one.instrument_id.casefold() == requested or one.status not in ENDED]
     if len(candidates) == 1:
         return candidates[0]
@@ -90,6 +90,11 @@ def instrument(machine: Machine, instrument_id: str, *, ended_codes: bool = True
         names = [one.instrument_id for one in named]
     problem = f"may be {' or '.join(names)}" if names else "is not listed"
     raise Refused(rejects.INSTRUMENT_NOT_FOUND, f"instrument_id {instrument_id!r} {problem}", zh=instrument_id)
+
+
+def instruments_named(machine: Machine, name: str) -> list[Instrument]:
+    """Return the instruments with this id or code in any letter case, including those that have ended."""
+    return [machine.instruments[found] for found in INDEX.of(machine).names.get(name.casefold(), ())]
 
 
 def contract(machine: Machine, instrument_id: str) -> Instrument:

@@ -71,3 +71,25 @@ async def test_a_code_names_an_expired_contract_unless_a_live_one_has_it(tmp_pat
                     await trio.to_thread.run_sync(Live, strategy, program, account)
             await node.apply(copper(instrument_id=f"INE.{code}", expiry_day=0))
             assert (await data_of(http, f"/api/market/instrument/{code}"))["instrument_id"] == f"INE.{code}"
+
+
+async def test_a_retry_by_an_expired_contracts_code_returns_the_first_result(tmp_path):
+    code = LAST.partition(".")[2]
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        alice, account = await node.add_trader("alice")
+        day = node.machine.trading_day
+        await node.apply(copper(instrument_id=LAST, expiry_day=day))
+        requests = {
+            "/api/order/submit": order(account, instrument_id=code, client_order_id="first"),
+            "/api/order/cancel-all": {"account_id": account, "instrument_id": code, "request_id": "all"},
+        }
+        async with client(node, alice) as http:
+            firsts = [(await http.post(path, json=body)).json()["data"] for path, body in requests.items()]
+            await node.apply(SettleDay(day))
+            placed, cancelled = [(await http.post(path, json=body)).json()["data"] for path, body in requests.items()]
+            assert placed and placed["repeated"] and placed["order_id"] == firsts[0]["order_id"]
+            assert cancelled["repeated"] and cancelled["count"] == firsts[1]["count"] == 1
+            for key in ("first", "second"):
+                changed = order(account, instrument_id=code, client_order_id=key, volume=7)
+                assert (await http.post("/api/order/submit", json=changed)).status_code == 404
