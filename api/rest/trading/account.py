@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from api.commands import trading as trading_commands
-from api.errors import RECORD_NOT_FOUND, NotServed
+from api.errors import RECORD_NOT_FOUND, ApiError, NotServed
 from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.limits import request_cost
@@ -39,12 +41,21 @@ async def open_account(call: Call) -> Result:
     opened = await call.submit(trading_commands.open_account(call.context, call.principal, body))
     if not body.init_cash:
         return opened
-    call.check_again()
-    funded = await call.submit(
-        trading_commands.initial_deposit(
-            call.principal, opened.data["account_id"], int(body.init_cash), body.request_id
+    account_id = opened.data["account_id"]
+    try:
+        call.check_again()
+        first_deposit = trading_commands.initial_deposit(
+            call.principal, account_id, int(body.init_cash), body.request_id
         )
-    )
+        funded = await call.submit(first_deposit)
+    except ApiError as error:
+        error.body = replace(
+            error.body,
+            message=f"{error.body.message}; the account {account_id} was opened before this error",
+            message_zh=f"{error.body.message_zh}；此前已开立账户 {account_id}",
+            details=error.body.details | {"account_id": account_id},
+        )
+        raise
     return Result({**opened.data, "init_cash": render.money(body.init_cash)}, funded.receipt)
 
 

@@ -91,6 +91,18 @@ async def test_a_thiefs_command_fails_after_the_revocation(
     assert (late.status_code, late.json()["error"]["name"]) == (401, "RIGHTS_ENDED")
 
 
+async def test_a_rejected_first_deposit_names_the_account_that_was_opened(
+    node: Node, alice: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    beside(node, monkeypatch, behind=[RevokeTokens(alice)], of="OpenAccount")
+    async with client(node, alice) as http:
+        late = await http.post("/api/account/open", json={"account_name": "main", "init_cash": 500})
+    (account,) = node.machine.users[alice].accounts
+    error = late.json()["error"]
+    assert error["name"] == "RIGHTS_ENDED" and error["details"]["account_id"] == account
+    assert account in error["message"] and account in error["message_zh"]
+
+
 @pytest.mark.parametrize("change", ["password", "second factor", "no second factor", "recovery"])
 async def test_a_later_revocation_applies_to_a_newly_issued_token(
     node: Node, alice: str, monkeypatch: pytest.MonkeyPatch, change: str
