@@ -510,6 +510,20 @@ def test_a_failed_part_of_a_long_list_of_cancels_keeps_the_earlier_results():
     assert isinstance(last, errors.Forbidden) and not last.may_have_run
 
 
+@pytest.mark.parametrize("is_resent", [False, True])
+def test_an_unreadable_result_of_a_cancel_keeps_the_earlier_results(is_resent):
+    harness = FlowHarness()
+    harness.start(harness.calls.cancel_many("ACC_00000001", ["O1", "O2"], request_id="both"))
+    done = {"success": True, "data": {"order_id": "O1", "status": "Cancelled"}}
+    if is_resent:
+        harness.give(success({"results": [done, row(1, 7004, retry="after_ms")]}))
+        unreadable = {"results": 7}
+    else:
+        unreadable = {"results": [done, {"success": True, "data": 7}]}
+    first, second = harness.result(success(unreadable))
+    assert first.status == "Cancelled" and second.may_have_run
+
+
 @pytest.mark.parametrize("reply", [Reply(500, {}, b"<h1>Proxy error</h1>"), success({"order_id": 7})])
 def test_an_unreadable_response_does_not_deny_an_order(reply):
     harness = FlowHarness()

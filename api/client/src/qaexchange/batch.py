@@ -88,11 +88,11 @@ def _resent(caller: Caller, request: Request, rows: list[_Row]) -> Flow[list[_Ro
         yield Pause(min(caller.session.route.pause_s(), left))
         try:
             done = yield from caller.send(request)
+            again = decode(done.data, _Rows, request.asked).results
         except errors.ClientError as failure:
             return _in_doubt(rows, failure.message) if failure.may_have_run else rows
         if done.after_unknown:
             rows = _in_doubt(rows, "an attempt got no response")
-        again = decode(done.data, _Rows, request.asked).results
         rows = [new if old.is_superseded_by(new) else old for old, new in zip(rows, again, strict=True)]
     return rows
 
@@ -106,7 +106,10 @@ def _in_doubt(rows: list[_Row], why: str) -> list[_Row]:
 def _cancelled(caller: Caller, goal: Cancel, row: _Row, after_unknown: bool) -> Flow[Result]:
     """Return the result of one cancel in a batch. Without a request id, retry it alone after a transient error."""
     if row.success:
-        result = decode(row.data, OrderResult, "cancel")
+        try:
+            result = decode(row.data, OrderResult, "cancel")
+        except errors.ProtocolError as unreadable:
+            return unreadable
         result.receipt = row.receipt
         return result
     body = row.error or errors.ErrorBody(0, "", "rejected without an error object")
