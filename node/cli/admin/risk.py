@@ -16,15 +16,20 @@ app = group("Monitor account risk, liquidate accounts and manage the insurance f
 
 
 @subcommand(
-    app, "account_id user_id?? balance margin_used available? risk_ratio risk_level liquidating? payment_needed?"
+    app,
+    "account_id user_id?? balance margin_used available? risk_ratio risk_level liquidating? payment_needed? "
+    "owner_name?",
 )
 def accounts(
     client: SyncClient,
     level: Annotated[RiskLevel | None, typer.Option("--level", help="Show only accounts at this risk level.")] = None,
     limit: Limit = 50,
+    riskiest_first: Annotated[
+        bool, typer.Option("--riskiest-first", help="Sort by risk ratio, instead of listing the oldest first.")
+    ] = False,
 ) -> Any:
     """List open accounts with their risk at the latest prices."""
-    return pages(client.risk_accounts, limit, risk_level=level)
+    return pages(client.risk_accounts, limit, risk_level=level, riskiest_first=riskiest_first or None)
 
 
 @subcommand(app)

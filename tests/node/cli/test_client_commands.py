@@ -17,7 +17,7 @@ from consensus.ports import AddMember, Member
 from node.cli import main
 from node.cli.output import Rows, show
 from node.config.loader import load_config
-from node.exchange.commands import AdvanceClock, RaiseRules, RecordLogin, SetCalendar, SetRoles
+from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules, RecordLogin, SetCalendar, SetRoles
 from node.exchange.identity.users import LOGIN_FAILURES_FREE
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
@@ -258,6 +258,23 @@ async def test_permission_errors_suggest_the_as_option(
 
     monkeypatch.setattr("node.cli.credentials.ask_password", lambda what: "a good password")
     await typed("node remove n9", piped="root\n", stdin=Keyboard, status=1, says="n9")
+
+
+async def test_risk_accounts_names_the_owners_and_can_list_the_riskiest_first(
+    typed: Type,
+    node: Node,  # noqa: F811
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    await node.add_trader("ada")
+    root, own = await node.add_trader("root", role=Role.ADMIN)
+    _, his = await node.add_trader("bob", cash=100_000)
+    monkeypatch.setenv("QAEXCHANGE_TOKEN", node.token(root))
+    await node.apply(
+        PlaceOrder(own, "SHFE.cu2701", -1, 0, 1, 0, 7_000), PlaceOrder(his, "SHFE.cu2701", 1, 0, 1, 0, 7_000)
+    )
+    oldest, riskiest = await typed("risk accounts"), await typed("risk accounts --riskiest-first")
+    assert oldest.index("ada") < oldest.index("root") < oldest.index("bob")
+    assert riskiest.index("bob") < riskiest.index("root") < riskiest.index("ada")
 
 
 async def test_values_are_not_cut_on_an_80_column_terminal(
