@@ -38,7 +38,7 @@ def test_the_ticket_warns_before_a_critical_order_and_the_overview_then_names_it
     at_risk.get_by_role("link", name="Risk").click()
     expect(overview.locator("tbody tr", has_text=account).first).to_contain_text("critical0.00")
     overview.get_by_role("link", name=account).first.click()
-    expect(overview.locator(".pairs").first).to_contain_text("Risk levelcriticalPayment needed0.00")
+    expect(overview.locator(".pairs").first).to_contain_text("Risk levelcriticalTo avoid liquidation0.00")
 
     call(admin, "POST", "/admin/users", username="officer", password=PASSWORD, roles=["RiskManager"])
     page = open_page("market", market.login("officer"))

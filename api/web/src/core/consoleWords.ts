@@ -12,7 +12,13 @@ const TEXTS = {
   problemCount: ['{0} 个问题', '{0:problem}'],
   accountsAtRisk: ['风险账户', 'Accounts at risk'],
   nobodyAtRisk: ['没有风险账户', 'None at risk'],
-  aboutNobodyAtRisk: ['没有账户达到高风险级别。', 'No account has reached the level high.'],
+  aboutNobodyAtRisk: [
+    '没有账户欠款，也没有账户达到高风险级别。',
+    'No account is in debt or has reached the level high.',
+  ],
+  debtorCount: ['{0} 个账户有欠款', '{0:account} in debt'],
+  debtTotal: ['欠款合计 {0} 元', '{0} yuan owed in total'],
+  owes: ['欠款 {0}', 'owes {0}'],
   atRiskCount: ['{0} 个账户需要关注', '{0:account} to watch'],
   dayIsOpen: ['{0} 进行中', '{0} is open'],
   dayIsSettling: ['{0} 结算中', '{0} is being settled'],
@@ -35,6 +41,10 @@ const TEXTS = {
   nextPage: ['下一页', 'Next'],
   findUser: ['搜索姓名、用户名或 ID', 'Search by name or ID'],
   findAccount: ['搜索持有人或账户', 'Search by owner or account'],
+  findAccountWithoutOwner: ['搜索账户名称或 ID', 'Search by account name or ID'],
+  noMatchingAccount: ['没有匹配的账户。', 'No account matches.'],
+  moreMatches: ['另有 {0} 个账户，请继续输入。', '{0} more. Keep typing to narrow the list.'],
+  logIndexOfTransaction: ['日志序号', 'Log index'],
   findRecords: ['搜索人员、账户或合约', 'Person, account or contract'],
   allActions: ['全部操作', 'All actions'],
   actor: ['操作人', 'User'],
@@ -46,13 +56,20 @@ const TEXTS = {
     'Cancels the account’s orders and closes all its positions. Its trades cannot be undone.',
   ],
   aboutSnapshot: ['立即保存状态快照，可缩短下次启动的时间。', 'Save the state now, which shortens the next start.'],
-  paymentNeeded: ['需追加资金', 'Payment needed'],
+  debtors: ['欠款账户', 'Accounts in debt'],
+  oldestDebtors: ['仅列出其中最早开立的 {0} 个账户。', 'Only the {0} oldest of these accounts are listed.'],
+  confirmCover: ['用风险准备金为 {1} 代偿 {0} 元？', 'Pay {0} yuan from the insurance fund to cover the debt of {1}?'],
+  confirmChangedFund: [
+    '风险准备金已变为 {0} 元。仍要改为您输入的金额吗？',
+    'The fund has changed to {0} yuan meanwhile. Replace that with your amount?',
+  ],
+  paymentNeeded: ['免强平所需资金', 'To avoid liquidation'],
   aboutPayment: [
-    '“需追加资金”按当前价格计算，可使账户低于强平线，或结束交易所发起的强平。',
-    'At the current prices, the payment needed takes an account below the liquidation level, or ends a liquidation that the exchange has started.',
+    '“免强平所需资金”按当前价格计算，可使账户低于强平线，或结束交易所发起的强平。',
+    'At the current prices, the payment under “To avoid liquidation” takes an account below the liquidation level, or ends a liquidation that the exchange has started.',
   ],
   aboutEntrantsRisk: [
-    '比赛账户不能入金，只能平仓。其需追加资金和强平按比赛估值价计算，可能与表中按最新价计算的风险度不一致。',
+    '比赛账户不能入金，只能平仓。其所需资金和强平按比赛估值价计算，可能与表中按最新价计算的风险度不一致。',
     'A contest account takes no deposit, so its owner must close lots. Its payment and liquidation follow the contest’s own prices, which can differ from the last prices behind its ratio here.',
   ],
   settlementPrices: ['结算价', 'Settlement prices'],
@@ -445,6 +462,10 @@ const TEXTS = {
   closeBeforeSettling: [
     '当日还有交易时段未结束。结算前将提前休市。',
     'The day still has sessions to come. Settling closes the market early.',
+  ],
+  waitBeforeSettling: [
+    '当日还有交易时段未结束。请在收盘后结算，或请管理员提前休市。',
+    'The day still has sessions to come. Settle after the close, or ask an administrator to close the market early.',
   ],
 
   // Users and accounts

@@ -25,7 +25,7 @@ const bankName = ({ id, name }: Bank) =>
 /** Return a transaction's amount, negative if it left the account. */
 const net = (flow: Flow) => (['withdraw', 'bank_out'].includes(flow.transaction_type) ? -flow.amount : flow.amount)
 
-const flowColumns = (banks: Bank[]): Column<Flow>[] => [
+export const flowColumns = (banks: Bank[]): Column<Flow>[] => [
   { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
   { title: 'kind', of: (o) => t(o.transaction_type as Word) },
   { title: 'amount', of: net, show: (o) => signed(money(net(o)), net(o)), tone: (o) => trend(net(o)) },

@@ -16,6 +16,7 @@ export interface Field {
   complete?: string // HTML autocomplete token
   focus?: boolean // focus the field when it appears
   changed?: (value: string) => void // called when a select gets another value
+  control?: ComponentChildren // replaces the label and the input, and must have an input with this name
 }
 
 export type Values = Record<string, string | number | boolean | undefined>
@@ -77,6 +78,7 @@ export function Form({ fields, action, send, danger, children, wide }: Props) {
 }
 
 function Entry({ field, invalid }: { field: Field; invalid: boolean }) {
+  if (field.control) return <>{field.control}</>
   const { name, type = 'text', value } = field
   const common = { name, 'aria-invalid': invalid, autocomplete: field.complete ?? 'off' }
   const input =

@@ -7,6 +7,7 @@ import { useQuery } from '../core/queries'
 import { href } from '../core/route'
 import { call } from '../core/session'
 import { t, type Word } from '../core/words'
+import { mayCloseMarket } from '../pages/admin/marketControl'
 import { personColumn } from '../pages/admin/People'
 import { Loading, Pairs, Panel } from './Layout'
 import { List } from './List'
@@ -108,7 +109,7 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
         <Loading error={error} />
       ) : (
         <>
-          {preview.blocked && <p class="wrong">{preview.blocked}</p>}
+          {preview.blocked && !mayCloseMarket() && <p class="high">{t('waitBeforeSettling')}</p>}
           <Pairs
             of={[
               ['nextDay', preview.next_trading_day],

@@ -1,6 +1,6 @@
-/** Any account's positions, trades and statements, for an administrator. */
+/** Any account's positions, trades, transactions and statements, for an administrator. */
 import { useState } from 'preact/hooks'
-import type { EquityCurve, Position, Trade } from '../../core/api'
+import type { EquityCurve, Position, Trade, Transaction } from '../../core/api'
 import { money, price, signed, trend } from '../../core/format'
 import { usePages, useQuery } from '../../core/queries'
 import { t } from '../../core/words'
@@ -8,6 +8,7 @@ import { sides, tickOf, TRADES } from '../../parts/AccountTables'
 import { Loading } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
 import { List, type Column } from '../../parts/List'
+import { flowColumns } from '../Account'
 import { StatementOfDay } from '../Statements'
 import { useCounterparties } from './counterparties'
 import { personColumn } from './People'
@@ -69,6 +70,26 @@ export function AccountTrades({ id }: { id: string }) {
       error={error || lookupError}
       more={more}
       actions={(o) => !o.busted && <BustLink trade={o} />}
+    />
+  )
+}
+
+export function AccountTransactions({ id }: { id: string }) {
+  const { rows, total, error, more } = usePages<Transaction>(`/admin/transactions?account_id=${id}`, 'records')
+  const columns: Column<Transaction>[] = [
+    ...flowColumns([]),
+    { ...personColumn<Transaction>('actor', (o) => o.requested_by), rank: 2 },
+    { title: 'logIndexOfTransaction', of: (o) => o.log_index, rank: 3, tone: () => 'dim' },
+  ]
+  return (
+    <List
+      name="transactions"
+      rows={rows}
+      columns={columns}
+      id={(o) => o.transaction_id}
+      total={total}
+      error={error}
+      more={more}
     />
   )
 }

@@ -4,20 +4,40 @@ import { useQuery } from '../../core/queries'
 import { money, percent } from '../../core/format'
 import { filter, go, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
+import { hasPermission } from '../../core/state'
 import { confirmWithdrawal } from '../../core/withdrawals'
 import { t, type Word } from '../../core/words'
-import { Form, type Values } from '../../parts/Form'
+import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ORDERS } from '../../parts/AccountTables'
-import { AccountPositions, AccountStatements, AccountTrades } from './AccountRecords'
+import { AccountPositions, AccountStatements, AccountTrades, AccountTransactions } from './AccountRecords'
 import { badgeColumn, toneOfStatus } from './Badge'
+import { ownerOf } from './People'
+import { RecordForm, type Edit } from './RecordForm'
 
 const statusOf = ({ status }: AccountRow) => t(status === 'closed' ? 'accountClosed' : (status as Word))
-const ownerOf = (one: AccountRow) =>
-  one.real_name ? `${one.real_name} (${one.username})` : (one.username ?? one.user_id)
 
 const PAGE_SIZE = 15
+/** The tabs of an account's page, with the permissions of which each needs one. */
+const VIEWS: readonly (readonly [view: string, name: Word, ...permissions: string[]])[] = [
+  ['positions', 'positions', 'ViewAllAccounts'],
+  ['trades', 'trades', 'ViewAllTrades'],
+  ['transactions', 'journal', 'ViewAllAccounts'],
+  ['statements', 'statements', 'ViewAllAccounts'],
+  ['manage', 'manageAccount', 'DepositWithdraw', 'FreezeAccount', 'CloseAccount'],
+]
+
+const limitFields = ({ limits }: AccountRow): Field[] => [
+  {
+    name: 'orders_alive',
+    label: 'workingOrders',
+    type: 'number',
+    value: limits.orders_alive ?? 0,
+    hint: t('zeroIsDefault'),
+  },
+  { name: 'order_volume', label: 'maxOrderSize', type: 'number', value: limits.order_volume ?? 0 },
+]
 
 export default function Accounts({ path }: { path: string[] }) {
   return path[0] ? <One key={path[0]} id={path[0]} /> : <All />
@@ -97,18 +117,24 @@ function One({ id }: { id: string }) {
     }
   const funds = (path: string) => (values: Values) =>
     send('POST', path, { account_id: id, request_id: values.request_id ?? newId() })(values)
+  const readAgain = async () => (await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)).account_info
   const withdraw = async (values: Values) => {
-    const { account_info } = await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)
-    confirmWithdrawal(Number(values.amount), account_info)
+    confirmWithdrawal(Number(values.amount), await readAgain())
     return funds('/admin/withdraw')(values)
   }
-  const view = route.value.query.get('view') ?? 'positions'
-  const views = [
-    ['positions', t('positions')],
-    ['trades', t('trades')],
-    ['statements', t('statements')],
-    ['manage', t('manageAccount')],
-  ] as const
+  const saveLimits = ({ changes, current: { limits } }: Edit<AccountRow>) =>
+    send(
+      'PUT',
+      `/admin/accounts/${id}/limits`,
+    )({
+      orders_alive: limits.orders_alive ?? 0,
+      order_volume: limits.order_volume ?? 0,
+      order_turnover: limits.order_turnover ?? undefined,
+      ...changes,
+    })
+  const allowed = VIEWS.filter(([, , ...permissions]) => hasPermission(...permissions))
+  const views = allowed.map(([value, name]) => [value, t(name)] as const)
+  const view = views.find(([value]) => value === route.value.query.get('view'))?.[0] ?? 'positions'
   const moves = [
     { name: 'amount', label: 'amount', type: 'number' },
     { name: 'remark', label: 'remark', optional: true },
@@ -120,9 +146,11 @@ function One({ id }: { id: string }) {
         of={[
           [
             'owner',
-            <a key="user" href={href('admin', 'users', one.user_id)}>
-              {ownerOf(one)}
-            </a>,
+            hasPermission('ViewUsers') ? (
+              <a href={href('admin', 'users', one.user_id)}>{ownerOf(one)}</a>
+            ) : (
+              ownerOf(one)
+            ),
           ],
           ['status', statusOf(one), frozen ? 'wrong' : ''],
           ['reason', one.freeze_reason],
@@ -147,10 +175,11 @@ function One({ id }: { id: string }) {
         </Panel>
       )}
       {view === 'trades' && <AccountTrades id={id} />}
+      {view === 'transactions' && <AccountTransactions id={id} />}
       {view === 'statements' && <AccountStatements id={id} owner={ownerOf(one)} />}
       {view === 'manage' && (
         <div class="panels">
-          {!data.in_contest && (
+          {!data.in_contest && hasPermission('DepositWithdraw') && (
             <>
               <Panel title="deposit">
                 <Form action="deposit" send={funds('/admin/deposit')} fields={[...moves]} />
@@ -160,70 +189,61 @@ function One({ id }: { id: string }) {
               </Panel>
             </>
           )}
-          {frozen ? (
-            <Panel title="unfreeze">
-              <Form
-                action="unfreeze"
-                send={send('POST', `/admin/accounts/${id}/unfreeze`)}
-                fields={[{ name: 'reason', label: 'reason', optional: true }]}
-              />
-            </Panel>
-          ) : (
-            <Panel title="freeze">
-              <Form
-                action="freeze"
-                send={send('POST', `/admin/accounts/${id}/freeze`)}
-                fields={[
-                  {
-                    name: 'freeze_type',
-                    label: 'kind',
-                    type: 'select',
-                    options: [
-                      ['trading', t('trading')],
-                      ['withdraw', t('withdraw')],
-                      ['full', t('full')],
-                    ],
-                  },
-                  { name: 'allow_close', label: 'mayClose', type: 'checkbox', value: true },
-                  { name: 'reason', label: 'reason' },
-                ]}
-              />
+          {hasPermission('FreezeAccount') && (
+            <>
+              {frozen ? (
+                <Panel title="unfreeze">
+                  <Form
+                    action="unfreeze"
+                    send={send('POST', `/admin/accounts/${id}/unfreeze`)}
+                    fields={[{ name: 'reason', label: 'reason', optional: true }]}
+                  />
+                </Panel>
+              ) : (
+                <Panel title="freeze">
+                  <Form
+                    action="freeze"
+                    send={send('POST', `/admin/accounts/${id}/freeze`)}
+                    fields={[
+                      {
+                        name: 'freeze_type',
+                        label: 'kind',
+                        type: 'select',
+                        options: [
+                          ['trading', t('trading')],
+                          ['withdraw', t('withdraw')],
+                          ['full', t('full')],
+                        ],
+                      },
+                      { name: 'allow_close', label: 'mayClose', type: 'checkbox', value: true },
+                      { name: 'reason', label: 'reason' },
+                    ]}
+                  />
+                </Panel>
+              )}
+              <Panel title="limits">
+                <RecordForm record={one} fields={limitFields} read={readAgain} save={saveLimits} />
+              </Panel>
+              <Panel title="positionLimit">
+                <Form
+                  action="update"
+                  send={async (values) => {
+                    await call('PUT', '/admin/risk/position-limits', { ...values, account_id: id })
+                  }}
+                  fields={[
+                    { name: 'instrument_id', label: 'instrument' },
+                    { name: 'lots', label: 'volume', type: 'number', hint: t('zeroIsDefault') },
+                  ]}
+                />
+              </Panel>
+            </>
+          )}
+          {hasPermission('CloseAccount') && (
+            <Panel title="closeAccount">
+              <p class="dim">{t('aboutClose')}</p>
+              <Form action="closeAccount" danger={id} fields={[]} send={send('POST', `/admin/accounts/${id}/close`)} />
             </Panel>
           )}
-          <Panel title="limits">
-            <Form
-              action="update"
-              send={send('PUT', `/admin/accounts/${id}/limits`, {
-                order_turnover: one.limits.order_turnover ?? undefined,
-              })}
-              fields={[
-                {
-                  name: 'orders_alive',
-                  label: 'workingOrders',
-                  type: 'number',
-                  value: one.limits.orders_alive ?? 0,
-                  hint: t('zeroIsDefault'),
-                },
-                { name: 'order_volume', label: 'maxOrderSize', type: 'number', value: one.limits.order_volume ?? 0 },
-              ]}
-            />
-          </Panel>
-          <Panel title="positionLimit">
-            <Form
-              action="update"
-              send={async (values) => {
-                await call('PUT', '/admin/risk/position-limits', { ...values, account_id: id })
-              }}
-              fields={[
-                { name: 'instrument_id', label: 'instrument' },
-                { name: 'lots', label: 'volume', type: 'number', hint: t('zeroIsDefault') },
-              ]}
-            />
-          </Panel>
-          <Panel title="closeAccount">
-            <p class="dim">{t('aboutClose')}</p>
-            <Form action="closeAccount" danger={id} fields={[]} send={send('POST', `/admin/accounts/${id}/close`)} />
-          </Panel>
         </div>
       )}
     </Page>

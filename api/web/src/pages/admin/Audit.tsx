@@ -4,6 +4,7 @@ import type { Decision, LogEntry } from '../../core/api'
 import { useQuery, usePages } from '../../core/queries'
 import { formatTime, money } from '../../core/format'
 import { filter, go, route } from '../../core/route'
+import { hasPermission } from '../../core/state'
 import { inLanguage, t, type Word } from '../../core/words'
 import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -122,10 +123,10 @@ function All() {
         error={error}
         more={more}
         id={(one) => one.log_id}
-        open={(one) => go('admin', 'audit', String(one.log_index))}
+        open={hasPermission('ManageCluster') ? (one) => go('admin', 'audit', String(one.log_index)) : undefined}
         columns={[
           { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
-          { ...personColumn<Decision>('actor', (o) => o.user_id), rank: 2 },
+          personColumn<Decision>('actor', (o) => o.user_id),
           { title: 'action', of: actionOf, show: (o) => <span title={o.action_name}>{actionOf(o)}</span> },
           personColumn<Decision>('subject', (o) => o.subject),
           {

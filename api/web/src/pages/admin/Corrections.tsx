@@ -17,6 +17,7 @@ import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
+import { AccountPicker } from './AccountPicker'
 import { Person } from './People'
 
 /** A correction: its route is `/admin/corrections/<path>`, and `show` renders its preview and its result. */
@@ -227,6 +228,13 @@ interface Outcome {
   warning?: string
 }
 
+/** Give a field its value from the URL, and an account's field its picker. */
+function prefilled(field: Field): Field {
+  const value = route.value.query.get(field.name) ?? undefined
+  if (field.name !== ACCOUNT.name) return { value, ...field }
+  return { ...field, control: <AccountPicker initial={value ?? ''} optional={!!field.optional} /> }
+}
+
 /** The form and its preview. Editing the form discards the preview, so only what was previewed can be confirmed. */
 function Correction({ kind }: { kind: Kind }) {
   const [shown, setShown] = useState<{ body: Values; result: Outcome; done: boolean; hasReference: boolean }>()
@@ -253,10 +261,7 @@ function Correction({ kind }: { kind: Kind }) {
         <div onInput={() => setShown(undefined)}>
           <Form
             action="preview"
-            fields={[
-              ...kind.fields.map((one) => ({ value: route.value.query.get(one.name) ?? undefined, ...one })),
-              { name: 'reason', label: 'reason', hint: t('reasonIsShown') },
-            ]}
+            fields={[...kind.fields.map(prefilled), { name: 'reason', label: 'reason', hint: t('reasonIsShown') }]}
             send={preview}
           />
         </div>

@@ -1,6 +1,6 @@
 /** The people behind account ids and user ids. Lists and pushes carry only ids, so the console looks the names up. */
 import { effect, signal } from '@preact/signals'
-import type { PersonName } from '../../core/api'
+import type { AccountRow, PersonName } from '../../core/api'
 import { href } from '../../core/route'
 import { call, token } from '../../core/session'
 import { hasPermission } from '../../core/state'
@@ -22,7 +22,7 @@ effect(() => {
   expiries.clear()
 })
 
-const isAccount = (id: string) => /^ACC_\d+$/.test(id)
+export const isAccount = (id: string): boolean => /^ACC_\d+$/.test(id)
 const isUser = (id: string) => /^U\d+$/.test(id)
 
 async function lookUp(): Promise<void> {
@@ -54,6 +54,10 @@ export function nameOf(id: string): string {
   if (!person) return ''
   return person.name === person.username ? person.name : `${person.name} (${person.username})`
 }
+
+/** Name the owner of a listed account. Users who may not see names get the owner's id. */
+export const ownerOf = (one: AccountRow): string =>
+  one.real_name ? `${one.real_name} (${one.username})` : (one.username ?? one.user_id)
 
 /** An account's owner and id, or a user's name, as a link to their page. Any other id is shown as it is. */
 export function Person({ id }: { id: string }) {

@@ -1,20 +1,21 @@
 /** Risk administration: risk levels, alerts, liquidations and the insurance fund. */
-import type { Alert, Contest, FundPage, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
+import type { Alert, Contest, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, money, percent, trend, signed } from '../../core/format'
 import { remarkText } from '../../core/remarks'
 import { filter, href, route } from '../../core/route'
 import { call, newId } from '../../core/session'
-import { contestsPath } from '../../core/state'
+import { contestsPath, hasPermission } from '../../core/state'
 import { t, type Word } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
-import { runAction } from '../../core/results'
+import { AccountPicker, isWholeAccountId } from './AccountPicker'
 import { badgeColumn } from './Badge'
 import { changedValues } from './changedValues'
-import { Person, personColumn } from './People'
+import { Debtors, Fund, useFund } from './Fund'
+import { personColumn } from './People'
 
 const EVERY_MS = 2_000
 export const LEVELS = ['normal', 'elevated', 'high', 'critical', 'liquidation'] as const
@@ -56,7 +57,7 @@ export default function Risk() {
     refetchLiquidations()
   })
   const { data: rules, refetch } = useQuery<RiskParameters>('/admin/risk/parameters')
-  const { data: fund, refetch: refetchFund } = useQuery<FundPage>('/admin/risk/fund', 5_000)
+  const { data: fund, error: fundError, refetch: refetchFund } = useFund(5_000)
   const [dialog, confirmChange] = useChangeConfirmation(NAMES)
   const contestColumn: Column<RiskRow> = {
     title: 'contest',
@@ -87,12 +88,13 @@ export default function Risk() {
           ]}
         />
       )}
+      {fund && <Debtors fund={fund} changed={refetchFund} />}
       <List
         name="risk"
         pageSize={12}
         rows={accounts?.accounts}
         total={accounts?.total ?? 0}
-        error={error}
+        error={error || fundError}
         tools={
           contests.length > 0 && (
             <select
@@ -192,7 +194,12 @@ export default function Risk() {
         />
       </Panel>
       <div class="panels">
-        {rules && (
+        {rules && !hasPermission('ModifyInstrument') && (
+          <Panel title="riskRules">
+            <Pairs of={PERCENTS.map((name) => [NAMES[name], `${rules[name]}%`])} />
+          </Panel>
+        )}
+        {rules && hasPermission('ModifyInstrument') && (
           <Panel title="riskRules">
             <Form
               action="update"
@@ -210,55 +217,7 @@ export default function Risk() {
             {dialog}
           </Panel>
         )}
-        {fund && (
-          <Panel title="fund">
-            <p class="dim">{t('aboutFund')}</p>
-            <Pairs
-              of={[
-                ['amount', money(fund.fund)],
-                ['debts', money(fund.debts)],
-                ['uncovered', money(fund.uncovered), fund.uncovered ? 'wrong' : ''],
-              ]}
-            />
-            <Form
-              action="update"
-              fields={[{ name: 'amount', label: 'amount', type: 'number', value: fund.fund }]}
-              send={async ({ amount }) => {
-                await call('PUT', '/admin/risk/fund', { amount: Number(amount) })
-                refetchFund()
-              }}
-            />
-            {fund.debtors.length > 0 && (
-              <List
-                name="debtors"
-                small
-                rows={fund.debtors}
-                id={(one) => one.account_id}
-                columns={[
-                  personColumn<FundPage['debtors'][number]>('account', (o) => o.account_id),
-                  { title: 'debts', of: (o) => o.debt, show: (o) => money(o.debt) },
-                  {
-                    title: 'actions',
-                    of: () => '',
-                    show: (o) => (
-                      <button
-                        type="button"
-                        class="quiet"
-                        onClick={() =>
-                          runAction(() =>
-                            call('POST', '/admin/risk/fund/cover', { account_id: o.account_id }).then(refetchFund),
-                          )
-                        }
-                      >
-                        {t('cover')}
-                      </button>
-                    ),
-                  },
-                ]}
-              />
-            )}
-          </Panel>
-        )}
+        {fund && <Fund fund={fund} changed={refetchFund} />}
         <Panel title="forceLiquidate">
           <p class="dim">{t('aboutLiquidate')}</p>
           <Liquidate />
@@ -273,21 +232,10 @@ function Liquidate() {
   const named = route.value.query.get('account') ?? ''
   return (
     <>
-      <label>
-        {t('account')}
-        <input
-          value={named}
-          placeholder="ACC_00000001"
-          onInput={(e) => filter('account', e.currentTarget.value.trim())}
-        />
-      </label>
-      {named && (
-        <p>
-          <Person id={named} />
-        </p>
-      )}
-      {named && (
+      <AccountPicker initial={named} changed={(text) => filter('account', text)} />
+      {isWholeAccountId(named) && (
         <Form
+          key={named}
           action="forceLiquidate"
           danger={named}
           fields={[{ name: 'reason', label: 'reason' }]}

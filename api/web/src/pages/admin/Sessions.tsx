@@ -7,10 +7,11 @@ import { runAction } from '../../core/results'
 import { call } from '../../core/session'
 import { describe } from '../../core/tables'
 import { t, type Word } from '../../core/words'
-import { Form, type Values } from '../../parts/Form'
+import { Form, type Field, type Values } from '../../parts/Form'
 import { Page, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { closeMarket, openMarket, useInstruments } from './marketControl'
+import { RecordForm, type Edit } from './RecordForm'
 
 const PHASES = [
   'closed',
@@ -52,6 +53,17 @@ async function readDays(text: string): Promise<{ days: string[]; warnings: strin
   }
 }
 
+const calendarFields = ({ day, night, holidays }: CalendarDefinition): Field[] => [
+  { name: 'day', label: 'daySession', type: 'textarea', value: written(day) },
+  { name: 'night', label: 'nightSession', type: 'textarea', optional: true, value: written(night) },
+  { name: 'holidays', label: 'holidays', type: 'textarea', optional: true, value: holidays.join(' ') },
+]
+
+async function readCalendar(id: string): Promise<CalendarDefinition> {
+  const { calendars } = await call<{ calendars: CalendarDefinition[] }>('GET', '/admin/calendar')
+  return calendars.find((one) => one.calendar_id === id)! // calendars are never deleted
+}
+
 export default function Sessions() {
   const { data: day, error, refetch } = useQuery<TradingDay>('/admin/session', 2_000)
   const { data: defined, refetch: refetchCalendars } = useQuery<{ calendars: CalendarDefinition[] }>('/admin/calendar')
@@ -59,13 +71,17 @@ export default function Sessions() {
     await call('POST', `/admin/session/${exchange}`, { phase })
     refetch()
   }
-  const change = (one: CalendarDefinition) => async (values: Values) => {
-    const { days, warnings } = await readDays(String(values.holidays ?? ''))
+  const change = async ({ changes, shown, current }: Edit<CalendarDefinition>) => {
+    const hours = (name: 'day' | 'night') => (name in changes ? read(String(changes[name])) : current[name])
+    const { days, warnings } =
+      'holidays' in changes ? await readDays(String(changes.holidays)) : { days: shown.holidays, warnings: [] }
+    const added = days.filter((date) => !shown.holidays.includes(date))
+    const kept = current.holidays.filter((date) => days.includes(date) || !shown.holidays.includes(date))
     await call('POST', '/admin/calendar', {
-      ...one,
-      day: read(String(values.day)),
-      night: read(String(values.night ?? '')),
-      holidays: days,
+      ...current,
+      day: hours('day'),
+      night: hours('night'),
+      holidays: [...new Set([...kept, ...added])].sort(),
     })
     refetchCalendars()
     refetch()
@@ -153,21 +169,12 @@ export default function Sessions() {
               <summary>
                 <b>{one.calendar_id}</b> {t('calendar')}
               </summary>
-              <Form
+              <RecordForm
                 wide
-                action="update"
-                send={change(one)}
-                fields={[
-                  { name: 'day', label: 'daySession', type: 'textarea', value: written(one.day) },
-                  { name: 'night', label: 'nightSession', type: 'textarea', optional: true, value: written(one.night) },
-                  {
-                    name: 'holidays',
-                    label: 'holidays',
-                    type: 'textarea',
-                    optional: true,
-                    value: one.holidays.join(' '),
-                  },
-                ]}
+                record={one}
+                fields={calendarFields}
+                read={() => readCalendar(one.calendar_id)}
+                save={change}
               />
             </details>
           </Panel>

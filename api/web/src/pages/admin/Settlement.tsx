@@ -13,7 +13,7 @@ import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { AffectedClasses } from '../contests/Neighbours'
 import { OverdueSettlement, SettlementPreview } from '../../parts/Previews'
-import { hasSessionsLeft, startSettlement } from './marketControl'
+import { hasSessionsLeft, mayCloseMarket, startSettlement } from './marketControl'
 
 const PRICES_PER_PAGE = 15
 const DAYS_PER_PAGE = 10
@@ -77,6 +77,7 @@ export default function Settlement() {
     refetchHistory()
     return `${day}: ${t(result.status as Word)}`
   }
+  const isInSession = !!session?.calendars.some((one) => one.phase !== 'closed')
   const missing = now?.prices.filter((one) => one.needed) ?? []
   return (
     <Page title="settlement" about={`${t('tradingDay')} ${now?.trading_day ?? '–'}`}>
@@ -106,7 +107,7 @@ export default function Settlement() {
       {now?.trading_day && (
         <div class="beside">
           <SettlementPreview
-            inputs={JSON.stringify([now.trading_day, now.prices.map((one) => one.settlement_price)])}
+            inputs={JSON.stringify([now.trading_day, isInSession, now.prices.map((one) => one.settlement_price)])}
           />
           <Panel title="execute">
             <p class={missing.length ? 'wrong' : 'dim'}>
@@ -114,7 +115,7 @@ export default function Settlement() {
                 ? `${t('priceMissing')}: ${missing.map((one) => one.instrument_id).join(', ')}`
                 : t('aboutSettle')}
             </p>
-            {session && hasSessionsLeft(session) && <p class="high">{t('closeBeforeSettling')}</p>}
+            {session && hasSessionsLeft(session) && mayCloseMarket() && <p class="high">{t('closeBeforeSettling')}</p>}
             {session?.settles_at_ns && (
               <p class="dim">{t('settlesAt', formatTime(session.settles_at_ns, 'moment').slice(0, -3))}</p>
             )}

@@ -1,10 +1,11 @@
 /** The cards at the top of the Overview. Each gives a verdict, and links to the page that deals with it. */
 import type { ComponentChildren } from 'preact'
 import type { Cluster, MarginSummary, RiskRow, TradingDay } from '../../core/api'
-import { formatTime, percent } from '../../core/format'
+import { formatTime, money, percent } from '../../core/format'
 import { useQuery } from '../../core/queries'
 import { href } from '../../core/route'
 import { quorum, t, type Word } from '../../core/words'
+import { largestDebtsFirst, useFund } from './Fund'
 import { Person } from './People'
 import { useProblems } from './problems'
 
@@ -57,19 +58,31 @@ export function ClusterCard({ cluster, error }: { cluster: Cluster | undefined; 
   )
 }
 
+/** An account without positions has the level `normal` whatever it owes, so the debtors come from the fund. */
 export function RiskCard({ summary, error }: { summary: MarginSummary | undefined; error: string }) {
   const count = summary ? summary.high_risk_count + summary.critical_risk_count : 0
+  const { data: fund, error: fundError } = useFund(RISKIEST_MS)
   const { data: riskiest } = useQuery<{ accounts: RiskRow[] }>(
     count ? `/admin/risk/accounts?riskiest_first=true&page_size=${Math.min(count, NAMED_MAX)}` : undefined,
     RISKIEST_MS,
   )
+  const debtors = fund ? largestDebtsFirst(fund).slice(0, NAMED_MAX) : []
   let verdict: Verdict = [t('nobodyAtRisk'), 'good']
   if (count) verdict = [t('atRiskCount', count), summary!.critical_risk_count ? 'wrong' : 'high']
+  if (fund?.total) verdict = [t('debtorCount', fund.total), 'wrong']
   return (
-    <Card title="accountsAtRisk" page="risk" verdict={summary && verdict} error={error}>
-      {summary && !count && <p class="dim">{t('aboutNobodyAtRisk')}</p>}
+    <Card title="accountsAtRisk" page="risk" verdict={summary && fund && verdict} error={error || fundError}>
+      {summary && !count && fund?.total === 0 && <p class="dim">{t('aboutNobodyAtRisk')}</p>}
+      {debtors.map(({ account_id, debt }) => (
+        <p key={account_id} class="entry">
+          <Person id={account_id} />
+          <span class="wrong">{t('owes', money(debt))}</span>
+        </p>
+      ))}
+      {fund && fund.total > 1 && <p class="dim">{t('debtTotal', money(fund.debts))}</p>}
+      {debtors.length > 0 && count > 0 && <p>{t('atRiskCount', count)}</p>}
       {riskiest?.accounts.map((account) => (
-        <p key={account.account_id} class="entry">
+        <p key={`ratio ${account.account_id}`} class="entry">
           <Person id={account.account_id} />
           <span class={account.risk_level}>
             {account.liquidating ? t('liquidating') : percent(account.risk_ratio, 1)}

@@ -12,6 +12,7 @@ import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { badgeColumn, toneOfStatus } from './Badge'
 import { FixSessions } from './FixSessions'
+import { RecordForm, type Edit } from './RecordForm'
 
 const ROLES = ['Admin', 'RiskManager', 'Settlement', 'Trader', 'Analyst', 'ReadOnly'] as const
 const roleFields = (has: readonly string[]): Field[] =>
@@ -106,13 +107,13 @@ function One({ id }: { id: string }) {
         <Loading error={error} />
       </Page>
     )
-  const send =
-    (path: string, body: (values: Values) => object = (values) => values) =>
-    async (values: Values) => {
-      await call('POST', `/admin/users/${id}/${path}`, body(values))
-      setChanges(changes + 1)
-      refetch()
-    }
+  const send = (path: string) => async (body: object) => {
+    await call('POST', `/admin/users/${id}/${path}`, body)
+    setChanges(changes + 1)
+    refetch()
+  }
+  const saveRoles = ({ changes: ticked, current }: Edit<UserRow>) =>
+    send('roles')({ roles: ROLES.filter((role) => ticked[role] ?? current.roles.includes(role)) })
   const frozen = user.status === 'frozen'
   return (
     <Page title="users" heading={user.real_name ?? user.username} about={user.real_name ? user.username : undefined}>
@@ -152,10 +153,11 @@ function One({ id }: { id: string }) {
           />
         </Panel>
         <Panel title="roles">
-          <Form
-            action="update"
-            send={send('roles', (values) => ({ roles: chosen(values) }))}
-            fields={roleFields(user.roles)}
+          <RecordForm
+            record={user}
+            fields={({ roles }) => roleFields(roles)}
+            read={() => call<UserRow>('GET', `/admin/users/${id}`)}
+            save={saveRoles}
           />
         </Panel>
         <Panel title={frozen ? 'unfreeze' : 'freeze'}>

@@ -2,6 +2,7 @@
 import type { Instrument, InstrumentRow, Settlement, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { call } from '../../core/session'
+import { hasPermission } from '../../core/state'
 
 const CLOSED_BY_CONSOLE = 'the market is closed'
 const POLL_MS = 300
@@ -38,10 +39,12 @@ export async function closeMarket(): Promise<void> {
 export const hasSessionsLeft = ({ calendars }: TradingDay): boolean =>
   calendars.some((one) => one.phase !== 'closed' || one.next_change_ns)
 
-/** Start the settlement of a day, ending its remaining sessions first. */
+export const mayCloseMarket = (): boolean => hasPermission('SuspendResumeInstrument')
+
+/** Start the settlement of a day, ending its remaining sessions first if the user may do that. */
 export async function startSettlement(trading_day: string): Promise<Settlement> {
   const now = await session()
-  if (now.trading_day === trading_day && hasSessionsLeft(now)) await forceCalendars('closed')
+  if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket()) await forceCalendars('closed')
   return call<Settlement>('POST', '/admin/settlement/execute', { trading_day })
 }
 

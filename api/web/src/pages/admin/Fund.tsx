@@ -1,0 +1,92 @@
+/** The insurance fund, and the accounts that owe money. */
+import type { FundPage } from '../../core/api'
+import { money } from '../../core/format'
+import { useQuery, type QueryState } from '../../core/queries'
+import { runAction } from '../../core/results'
+import { call } from '../../core/session'
+import { hasPermission } from '../../core/state'
+import { t } from '../../core/words'
+import { Pairs, Panel } from '../../parts/Layout'
+import { List } from '../../parts/List'
+import { nameOf, personColumn } from './People'
+import { RecordForm } from './RecordForm'
+
+const PATH = '/admin/risk/fund'
+const DEBTORS_PER_PAGE = 5
+
+type Debtor = FundPage['debtors'][number]
+
+interface Props {
+  fund: FundPage
+  changed: () => void
+}
+
+/** Poll the fund with its first 200 debtors. */
+export const useFund = (every_ms: number): QueryState<FundPage> => useQuery(`${PATH}?page_size=200`, every_ms)
+
+export const largestDebtsFirst = ({ debtors }: FundPage): Debtor[] => debtors.toSorted((a, b) => b.debt - a.debt)
+
+export function Debtors({ fund, changed }: Props) {
+  if (!fund.total) return null
+  const cover = ({ account_id, debt }: Debtor) => {
+    if (!confirm(t('confirmCover', money(debt), `${nameOf(account_id)} ${account_id}`.trim()))) return
+    void runAction(async () => {
+      await call('POST', `${PATH}/cover`, { account_id })
+      changed()
+    })
+  }
+  const coverButton = (debtor: Debtor) => (
+    <button type="button" class="quiet" onClick={() => cover(debtor)}>
+      {t('cover')}
+    </button>
+  )
+  return (
+    <Panel title="debtors" wide>
+      <p class="wrong">
+        {t('debtorCount', fund.total)} · {t('debtTotal', money(fund.debts))}
+      </p>
+      <List
+        name="debtors"
+        small
+        pageSize={DEBTORS_PER_PAGE}
+        rows={largestDebtsFirst(fund)}
+        id={(one) => one.account_id}
+        columns={[
+          personColumn<Debtor>('account', (o) => o.account_id),
+          { title: 'debts', of: (o) => o.debt, show: (o) => money(o.debt), tone: () => 'wrong' },
+        ]}
+        actions={hasPermission('DepositWithdraw') ? coverButton : undefined}
+      />
+      {fund.total > fund.debtors.length && <p class="dim">{t('oldestDebtors', fund.debtors.length)}</p>}
+    </Panel>
+  )
+}
+
+export function Fund({ fund, changed }: Props) {
+  return (
+    <Panel title="fund">
+      <p class="dim">{t('aboutFund')}</p>
+      <Pairs
+        of={[
+          ['amount', money(fund.fund)],
+          ['debts', money(fund.debts)],
+          ['uncovered', money(fund.uncovered), fund.uncovered ? 'wrong' : ''],
+        ]}
+      />
+      {hasPermission('DepositWithdraw') && (
+        <RecordForm
+          record={fund}
+          fields={(shown) => [{ name: 'amount', label: 'amount', type: 'number', value: shown.fund }]}
+          read={() => call<FundPage>('GET', PATH)}
+          save={async ({ changes, shown, current }) => {
+            const isOutdated = current.fund !== shown.fund
+            if (isOutdated && !confirm(t('confirmChangedFund', money(current.fund)))) return t('nothingChanged')
+            await call('PUT', PATH, changes)
+            changed()
+            return t('done')
+          }}
+        />
+      )}
+    </Panel>
+  )
+}

@@ -1,0 +1,42 @@
+/** A form for a route that replaces a whole record. It keeps what a colleague has changed meanwhile. */
+import { useRef, useState } from 'preact/hooks'
+import { t } from '../../core/words'
+import { Form, type Field, type Values } from '../../parts/Form'
+import { changedValues } from './changedValues'
+
+export interface Edit<T> {
+  changes: Values // only the edited fields; an emptied one is ''
+  shown: T // the record that the user edited
+  current: T // the record as the exchange has it now
+}
+
+interface Props<T> {
+  record: T
+  fields: (record: T) => Field[]
+  read: () => Promise<T>
+  save: (edit: Edit<T>) => Promise<string | void> // must also reload `record`
+  wide?: boolean
+}
+
+/** The form follows `record` until the user starts to edit, and again once the edit is saved. */
+export function RecordForm<T>({ record, fields, read, save, wide = false }: Props<T>) {
+  const [edited, setEdited] = useState<T>()
+  const box = useRef<HTMLDivElement>(null)
+  const shown = edited ?? record
+  const shownFields = fields(shown)
+  const send = async (values: Values) => {
+    const before = Object.fromEntries(shownFields.map(({ name, value }) => [name, value ?? '']))
+    const after = Object.fromEntries(shownFields.map(({ name }) => [name, values[name] ?? '']))
+    const changes = changedValues(after, before)
+    if (!Object.keys(changes).length) return t('nothingChanged')
+    const message = await save({ changes, shown, current: await read() })
+    box.current?.querySelector('form')?.reset()
+    setEdited(undefined)
+    return message
+  }
+  return (
+    <div ref={box} onInput={() => setEdited(shown)}>
+      <Form action="update" wide={wide} fields={shownFields} send={send} />
+    </div>
+  )
+}
