@@ -49,7 +49,7 @@ class Exchange:
 
     Once it runs, it has these attributes:
 
-    * `url`: the address for REST, `/ws` and DIFF. It always reaches the leader.
+    * `url`: the address for REST, `/ws` and DIFF. It follows the leader, but can return 421 or 503 in an election.
     * `urls` and `fix_addresses`: each node's own URL, and its FIX address as HOST:PORT.
     * `ctp_front`: the address for CTP programs.
     * `admin`: a client that is logged in as the administrator.
