@@ -127,12 +127,18 @@ function All() {
         columns={[
           { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
           personColumn<Decision>('actor', (o) => o.user_id),
-          { title: 'action', of: actionOf, show: (o) => <span title={o.action_name}>{actionOf(o)}</span> },
+          {
+            title: 'action',
+            of: actionOf,
+            show: (o) => <span title={o.action_name}>{actionOf(o)}</span>,
+            tone: (o) => (o.code ? 'wrong' : ''),
+          },
           personColumn<Decision>('subject', (o) => o.subject),
           {
             title: 'result',
             of: (o) => t(o.result === 'FAILED' ? 'rejected' : (o.result as Word)),
             tone: (o) => (o.code ? 'wrong' : ''),
+            rank: 2,
           },
           {
             title: 'details',
