@@ -11,6 +11,8 @@ and clock. The driver must call:
 After `receive`, `step` and `synced` it must send the outboxes in order, or reset the link.
 Once `installed` is set, this run is over: the driver restarts from disk with a fresh state machine.
 
+`pacing` decides when the next step runs, and how much it does.
+
 Everything runs in one thread. Nothing here blocks, awaits, or asks the system for time or randomness.
 """
 
@@ -47,6 +49,7 @@ from consensus.membership import Membership
 from consensus.membership_changes import Change, ChangeDone, MembershipChanges
 from consensus.network.peer_admission import PeerInfo
 from consensus.overload import WINDOW_MIN, AdmissionController
+from consensus.pacing import EXPIRY_S, Pacing
 from consensus.peers import Peer, PeerSet
 from consensus.ports import STALLED_S, LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
 from consensus.raft import Raft
@@ -68,24 +71,8 @@ RoleListener = Callable[[Role, str | None, int], None]
 
 _ROUNDS_MAX = 4  # propose-and-tick rounds per step; the rest waits for the next step
 _APPLIED_MAX = 250  # approximate limit of commands per step, because heartbeats are sent only when it ends
-_COMMIT_NOTICE_S = 0.02  # followers learn a new commit index within this time, unless an entry carries it sooner
-_EXPIRY_S = 0.05  # interval between checks of submission deadlines
-_IDLE_S = 0.1  # longest time between two full steps; reduced if the election timeout is short
-_QUIET_S = 0.2  # the same limit while the node has only heartbeats to handle
-_STALL_MARGIN_S = 0.065  # slightly above the delay that counts as a stall (`replica.STALL_S`)
-# Slightly above `_COMMIT_NOTICE_S`. Otherwise a follower would apply entries both just before and just after each
-# commit notice.
-_LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
-_LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
-_GATHER_S = 0.002  # commands wait this long for the entry before them to commit...
-_GATHER_MAX_S = 0.012  # ...or up to this long on a busy leader...
-_GATHER_COMMANDS = 100  # ...unless there are this many
-_GATHER_FACTOR = 3  # the wait of a busy leader, as a multiple of the time that it last spent applying entries
-_BUSY_COMMANDS = 10  # while a leader applies this many commands, more have probably arrived...
-_READ_S = 0.001  # ...and it waits at most this long to read them
 _AHEAD_PACE = 0.1  # speed of log time while it is ahead of the clocks, so that they catch up and timers still fire
 _HELD_S = 0.5  # interval between broadcasts of the index that all members have on disk
-_NOT_DUE = float("inf")
 _REPLAY_ENTRIES = 1000  # a node with more entries to apply does not stand for election...
 _REPLAY_PATIENCE_S = 10.0  # ...for this long after its start; after that a slow leader is better than none
 
@@ -120,22 +107,13 @@ class Core:
         self._machine = machine
         self._now = now
         self._wake_driver = wake
-        self._full_step_at = lease.NEVER  # until then, a leader may take short steps
-        self._quiet_until = lease.NEVER  # until then, a leader's heartbeat needs no full step
         self._follows: Following | None = None  # set while this node is a follower that may apply entries lazily
         self._tick_wanted = False  # an entry may be ready to commit or to apply
-        self.stepped_at = lease.NEVER  # start of the last full step
-        self._unapplied_bytes = 0
         # lets the replica send messages and start a sync before results are delivered
         self.send_early: Callable[[], None] = lambda: None
         self.screen: Callable[[list[bytes]], list[bytes]] | None = None  # see `Replica.screen`
-        self._heartbeat_s = config.heartbeat_ms / 1000
         self._patience_s = config.election_max_ms / 1000
         self._min_s = config.election_min_ms / 1000
-        self._idle_s = min(_IDLE_S, self._min_s / 3)
-        # A follower detects its own stall when a step runs late, so a step must be due well before the election
-        # timeout.
-        self._quiet_s = min(_QUIET_S, self._min_s * 2 / 3, max(self._idle_s, self._min_s - _STALL_MARGIN_S))
         started = now()
         me = PeerInfo(
             config.me, config.joining, 0, vow_ms=int(lease.guarantee_s(config.election_min_ms)), release=RELEASE
@@ -151,7 +129,7 @@ class Core:
         self.transport = Transport(
             self.peer_set, journal, self.elections, now, self._wake, self.clocks, self._patience_s
         )
-        self.transfers = Transfers(config.node, self.transport, self._heartbeat_s, self._min_s)
+        self.transfers = Transfers(config.node, self.transport, config.heartbeat_ms / 1000, self._min_s)
         self.changes = MembershipChanges(
             config.me,
             self.peer_set,
@@ -179,10 +157,10 @@ class Core:
         self._member_listeners: list[Callable[[], None]] = []
         self._guests_seen_at = 0  # commit index at the last check of non-member peers
         self.batch = Batch(config)
+        self._pacing = Pacing(config, self.batch, now, started)
         self._fanout = Fanout(self.peer_set)
         self.admission = AdmissionController()
         self._admitted_before_transfer = 0  # those commands, such as its audit record, are logged before it holds
-        self.round_trip_s = 0.0  # the usual one to a majority, while this node leads
         self.reads = Reads()
         self._replayed_to = journal.last_index  # entries up to here were logged before this start
         self._applied_before = journal.getRaftCommitIndex()  # and those up to here were applied
@@ -197,13 +175,9 @@ class Core:
         self._held_at = started
         self._logged_time_ns = 0
         self._logged_at = started
-        self._gather_s = _GATHER_S
-        self._reads_first = False  # the next entry waits for the requests that arrived during this step
         self._leads_term: int | None = None
         self._role: tuple[Role, str | None, int] = ("follower", None, journal.getCurrentTerm())
         self._role_listeners: list[RoleListener] = []
-        self._heartbeat_at = started
-        self._notice_at = _NOT_DUE
         self._expiry_at = started
         self._replay_patience_ends = started + _REPLAY_PATIENCE_S
         self._caught_up_once = False
@@ -236,11 +210,12 @@ class Core:
             self._check_leads(now)
             if self._journal.last_index - self.raft.raftLastApplied > _REPLAY_ENTRIES and not self._applied_own_term():
                 raise NotLeader(None, self.raft.term)  # still replaying its log, so it could not answer in time
-            self.may_propose, self._quiet_until = True, lease.NEVER
+            self.may_propose = True
+            self._pacing.end_quiet()
         batch = self.batch
         is_first = not batch.queued
         batch.admit(commands, done, now, timeout_s)
-        if is_first or self._reads_first or batch.queued >= _GATHER_COMMANDS:
+        if is_first or self._pacing.gathering_ends():
             self._wake_driver()  # otherwise these commands join others, for which a step is already due
 
     def read(self, done: ReadDone) -> None:
@@ -331,7 +306,7 @@ class Core:
         self._journal.finish_sync(job)
         self.transport.on_durable()
         if not self.raft.is_leader:
-            self._apply_lazily(late or self._now() >= self.stepped_at + _LAZY_S)
+            self._apply_lazily(late or self._pacing.has_waited_to_apply(self._now()))
         elif self.raft.raftCommitIndex > self.raft.raftLastApplied or self.peer_set.membership.quorum == 1:
             self._wake_to_commit()  # the commit was waiting only for this node's own sync
 
@@ -339,7 +314,7 @@ class Core:
         """Schedule a full iteration of the consensus loop: one that also runs elections, timers, reads and membership
         changes.
         """
-        self._full_step_at = self._quiet_until = lease.NEVER
+        self._pacing.require_full_step()
         self._wake_driver()
 
     def _wake_to_commit(self) -> None:
@@ -353,14 +328,13 @@ class Core:
         """Decide whether a follower's consensus loop must run after an AppendEntries message. `size` is the bytes of
         its entries: 0 for a heartbeat.
         """
-        self._unapplied_bytes += size
+        pacing = self._pacing
+        pacing.received(size)
         now = self._led_at = self._now()
-        # A step that is nearly due runs now, which saves the wake-up for its timer.
-        nearly_due = now >= self.stepped_at + max(self._quiet_s - self._heartbeat_s, self._quiet_s / 2)
-        if self._follows is not self.transport.following or nearly_due:
+        if self._follows is not self.transport.following or pacing.step_nearly_due(now):
             self._wake()
         else:
-            self._apply_lazily(not size or self._unapplied_bytes >= _LAZY_BYTES or now >= self.stepped_at + _LAZY_S)
+            self._apply_lazily(not size or pacing.has_enough_to_apply() or pacing.has_waited_to_apply(now))
 
     def _apply_lazily(self, due: bool) -> None:
         """Wake a follower's consensus loop if it has committed entries to apply and should not wait for more of them.
@@ -452,7 +426,7 @@ class Core:
         Frames that arrived meanwhile must be received before the next step.
         """
         now = self._now()
-        self._full_step_at = self._quiet_until = lease.NEVER
+        self._pacing.require_full_step()
         self.elections.discount_stall(stall_s, now)
         self.health.discount_stall(stall_s)
         self.raft.discount_stall(stall_s, self.peer_set.discount_stall(stall_s, now, self._patience_s))
@@ -466,12 +440,13 @@ class Core:
         stop.
         """
         now = self._now()
-        self.may_propose = self._reads_first = False
-        if self._heartbeat_at <= now < self._quiet_until and self._heartbeat_step(now):
+        self.may_propose = False
+        self._pacing.begin_step()
+        if self._pacing.only_heartbeat_due(now) and self._heartbeat_step(now):
             return
         if now >= self._fanout.hedge_at:
             self._send_to_all()
-        if now >= self._full_step_at or now >= self._notice_at or not self._short_step(now):
+        if self._pacing.full_step_due(now) or not self._short_step(now):
             self._full_step(now)
 
     def _heartbeat_step(self, now: float) -> bool:
@@ -482,8 +457,8 @@ class Core:
         if self._lapse is not None or not self.raft.is_leader:
             return False
         self.raft.send_now()
-        self._led_at, self._heartbeat_at = now, now + self._heartbeat_s
-        self._full_step_at = min(self._heartbeat_at, now + self._idle_s)
+        self._led_at = now
+        self._pacing.sent_idle_heartbeat(now)
         return True
 
     def _short_step(self, now: float) -> bool:
@@ -519,24 +494,22 @@ class Core:
         entry was appended.
         """
         queued, to_all = self.batch.queued, self.raft.send_wanted
-        if not (queued and self._is_gathered(now) and self._log_entries()):
+        if not (queued and self._pacing.is_gathered(now) and self._log_entries()):
             return False
         chosen = None if to_all else self._fanout.choose(queued - self.batch.queued, now)
         self.raft.send_now(None if chosen is None else {peer.node for peer in chosen})
         if chosen is None:
-            self._notice_at = _NOT_DUE  # the entries carry the commit index
+            self._pacing.sent_commit_index()
         return True
 
     def _note_applied(self, commands: int, began: float) -> float:
         """Adapt the gathering of the next entry to the `commands` that were applied since `began`. Return the time."""
         now = self._now()
-        if commands:
-            self._gather_s = min(_GATHER_MAX_S, max(_GATHER_S, _GATHER_FACTOR * (now - began)))
-            self._reads_first = commands >= _BUSY_COMMANDS
+        self._pacing.applied(commands, now - began)
         return now
 
     def _committed(self, now: float) -> None:
-        self._notice_at = min(self._notice_at, now + _COMMIT_NOTICE_S)
+        self._pacing.committed(now)
         self._fanout.committed(self.raft.raftCommitIndex == self._journal.last_index, now)
 
     def _send_to_all(self) -> None:
@@ -544,47 +517,13 @@ class Core:
         self.raft.send_soon()
         self._fanout.sent_to_all()
 
-    def _gathered_at(self) -> float:
-        """Return the time at which to append the queued commands to the Raft log. Return infinity if none are queued,
-        or if they must wait for an earlier entry to commit.
-
-        An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
-        earlier entry is in flight, as in Nagle's algorithm. They also wait for the requests that arrived while the
-        leader was applying entries, which would otherwise need an entry of their own a moment later.
-        """
-        batch = self.batch
-        if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
-            return _NOT_DUE
-        if (spaced_at := self._spaced_at()) != lease.NEVER:
-            return spaced_at
-        if batch.queued >= _GATHER_COMMANDS:
-            return lease.NEVER
-        if self._reads_first:
-            return self._now() + _READ_S
-        return self._logged_at + self._gather_s if batch.in_flight else lease.NEVER
-
-    def _spaced_at(self) -> float:
-        """Return the earliest time for the next entry over a long link, where entries are spread over the round trip.
-
-        Otherwise the first few milliseconds would use up `entries_in_flight_max`, and later commands would wait for a
-        second round trip.
-        """
-        batch = self.batch
-        spacing_s = self.round_trip_s / self._config.entries_in_flight_max
-        if spacing_s > _GATHER_S and batch.in_flight and 0 < batch.queued < self._config.entry_commands_max:
-            return self._logged_at + spacing_s
-        return lease.NEVER
-
-    def _is_gathered(self, now: float) -> bool:
-        return now >= self._gathered_at()
-
     def _full_step(self, now: float) -> None:
         """Run a full iteration of the consensus loop: replication, plus elections, timers, reads and membership
         changes.
         """
-        self._full_step_at = now + self._idle_s  # `_wake` resets this deadline and the next one
-        self._quiet_until = now + self._quiet_s - self._heartbeat_s
-        self._tick_wanted, self.stepped_at, self._unapplied_bytes = False, now, 0
+        pacing = self._pacing
+        pacing.begin_full_step(now)
+        self._tick_wanted = False
         if self.elections.hears_leader(now):
             self.peer_set.clear_removal()
             self._led_at = now
@@ -593,7 +532,7 @@ class Core:
         gathers = self._leads_steadily()  # short steps follow, which append the commands that this step leaves queued
         if self.raft.is_leader:
             self._lead(now)
-            is_due = self._is_gathered(now) if gathers else now >= self._spaced_at()
+            is_due = pacing.is_gathered(now) if gathers else now >= pacing.spaced_at()
             if is_due and self._log_entries() and gathers:
                 self.raft.send_now()  # before earlier entries are applied
                 self.send_early()
@@ -610,9 +549,9 @@ class Core:
         applied = self.commands_applied
         for _ in range(_ROUNDS_MAX):
             self.raft.doTick(0)
-            if gathers and not self._is_gathered(self._note_applied(self.commands_applied - applied, now)):
+            if gathers and not pacing.is_gathered(self._note_applied(self.commands_applied - applied, now)):
                 break
-            if not gathers and now < self._spaced_at():
+            if not gathers and now < pacing.spaced_at():
                 break
             if not (self.raft.is_leader and self._log_entries()) or self.commands_applied - applied > _APPLIED_MAX:
                 break
@@ -622,7 +561,7 @@ class Core:
         self.receiving.tick(now)
         if self.snapshot_turns.writing:
             self.snapshot_turns.announce()
-        self.transport.ping_silent(now, self._quiet_s / 2)
+        self.transport.ping_silent(now, pacing.quiet_s / 2)
         self.transport.broadcast_clock(now, 0.0 if self.clocks.was_set() else BROADCAST_S)
         self.transport.broadcast_report(now)
         self.clocks.watch(now, self._applied_time_ns)
@@ -630,11 +569,11 @@ class Core:
         self._journal.write()
         self.health.sample(self.raft.term if self.raft.is_leader else None, self.batch.admitted)
         self._settle(now)
-        self._full_step_at = min(self._full_step_at, self._heartbeat_at) if self._leads_steadily() else lease.NEVER
+        pacing.end_full_step(leads_steadily=self._leads_steadily())
         if gathers and self.batch.queued and not self.takes_short_steps:
             self._wake_driver()
         if not (self.takes_short_steps and self._is_quiet()):
-            self._quiet_until = lease.NEVER
+            pacing.end_quiet()
         steady = self._caught_up_once and self.elections.hears_leader(now) and self.peer_set.settled()
         self._follows = self.transport.following if steady else None
 
@@ -661,7 +600,7 @@ class Core:
         """
         return (
             not self.batch.waiting
-            and self._notice_at == _NOT_DUE
+            and not self._pacing.owes_commit_notice
             and self.raft.raftLastApplied == self._journal.last_index
             and len(self.peer_set.voters) == len(self.peer_set.peers)
             and self.sending.kept_from() is None
@@ -672,7 +611,21 @@ class Core:
         """True if this node is a leader with only client commands to handle, so that its consensus loop can skip
         elections and timers.
         """
-        return self._full_step_at != lease.NEVER
+        return self._pacing.takes_short_steps
+
+    @property
+    def stepped_at(self) -> float:
+        """The start of the last full step."""
+        return self._pacing.stepped_at
+
+    @stepped_at.setter
+    def stepped_at(self, now: float) -> None:
+        self._pacing.stepped_at = now
+
+    @property
+    def round_trip_s(self) -> float:
+        """The usual round trip to a majority, while this node leads."""
+        return self._pacing.round_trip_s
 
     def is_idle(self) -> bool:
         """Return True if the replica has little to do except wait for the current disk sync."""
@@ -682,26 +635,22 @@ class Core:
         """Return the time by which the consensus loop must call `step` again."""
         if self.raft.unfinished:
             return self._now()
-        if self.takes_short_steps:
-            gathered_at = max(self._now(), self._gathered_at()) if self.batch.queued else _NOT_DUE
-            return min(self._full_step_at, self._notice_at, self._fanout.hedge_at, gathered_at)
-        due = self._now() + (self._quiet_s if self._follows is not None else min(self._idle_s, _EXPIRY_S))
-        if self.raft.is_leader:
-            if (spaced_at := self._spaced_at()) > self.stepped_at:
-                due = min(due, spaced_at)
-            return min(due, self._heartbeat_at, self._notice_at, self.transfers.next_time())
-        return min(due, self.elections.deadline)
+        if self._pacing.takes_short_steps:
+            return min(self._pacing.next_short_step(), self._fanout.hedge_at)
+        leads = self.raft.is_leader
+        due = self._pacing.next_full_step(leads=leads, follows_steadily=self._follows is not None)
+        return min(due, self.transfers.next_time() if leads else self.elections.deadline)
 
     def _lead(self, now: float) -> None:
         if self._leads_term != self.raft.term:
             self._leads_term = self.raft.term
             self._logged_time_ns, self._logged_at = self._journal.last_time_ns(), now
+            self._pacing.appended(now)
             self.admission.lead(now)
             self._giving_way.begin_term()
-        if now >= self._heartbeat_at or now >= self._notice_at:
+        if self._pacing.broadcast_due(now):
             self._send_to_all()
-            self._heartbeat_at = now + self._heartbeat_s
-            self._notice_at = _NOT_DUE
+            self._pacing.sent_broadcast(now)
         self._watch_majority(now)
         self._watch_round_trip(now)
         if not self.transfers.running and self._lapse is None:
@@ -725,7 +674,7 @@ class Core:
             return
         # A near follower whose disk hangs still answers, but commits then wait for a far one.
         committing_s = self.peer_set.majority_round_trip_s(now, self._patience_s, self.raft.raftCommitIndex)
-        self.round_trip_s = committing_s or round_trip_s
+        self._pacing.round_trip_s = committing_s or round_trip_s
         self.admission.record_round_trip(self.round_trip_s, now)
         self._giving_way.watch_distance(round_trip_s, now)
 
@@ -770,6 +719,7 @@ class Core:
             self._logged_time_ns, self._logged_at = self.log_time_ns(), self._now()
             index = self.raft.append(entry.encode(self._logged_time_ns, commands))
             self.batch.logged(index, self.raft.term, parts, self._logged_at)
+            self._pacing.appended(self._logged_at)
             any_logged = True
         return any_logged
 
@@ -842,7 +792,7 @@ class Core:
             self.transport.broadcast_membership()
             self.peer_set.dismiss(None if self.transport.following is None else self.transport.following.leader)
         if now >= self._expiry_at:
-            self._expiry_at = now + _EXPIRY_S
+            self._expiry_at = now + EXPIRY_S
             self._expire_writes(now)
             if self._leads_majority(now):
                 self._caught_up_at = now

@@ -144,7 +144,7 @@ def test_a_busy_leader_reads_new_requests_before_its_next_entry(
     with mock.patch.object(steady.leader, "step"):
         steady.advance(0)
     core.propose([b"z"], steady.outcomes.append, 5.0)
-    with mock.patch.object(core, "_logged_at", clock()):  # the entry was appended just now
+    with mock.patch.object(core._pacing, "_appended_at", clock()):  # the entry was appended just now
         steady.leader.step()
     assert len(steady.leader.machine.commands) == 20
     assert (journal.last_index, core.batch.queued) == (before, 2)
