@@ -49,9 +49,9 @@ class StatePart:
         directory = config.node_dir(name) / DIRECTORY
         self.history = History(directory, self.machine, self.candles, self.quotes, options=options)
         self.queries = QueryPool(self.machine, self.history, _query_limits(config))
-        orders = OrderMeter(clock)
+        self._orders = OrderMeter(clock)
         entries = EntryMeter(clock)
-        self.stats = NodeStats(orders, entries, self.history, config.node_dir(name), clock)
+        self.stats = NodeStats(self._orders, entries, self.history, config.node_dir(name), clock)
         self.spans = tracing.exporter(config.tracing.endpoint, name, config.id)
         self.tracer = None
         if self.spans is not None:
@@ -64,7 +64,7 @@ class StatePart:
             self.machine,
             self.tape,
             self.hub,
-            orders,
+            self._orders,
             entries,
             self.collector,
             self.candles,
@@ -75,7 +75,11 @@ class StatePart:
         )
 
     def tasks(self) -> Tasks:
-        return {"huge_pages": huge_pages.run, "query_probe": self.queries.retry_starts, "compilation": native_build.run}
+        return {
+            "huge_pages": partial(huge_pages.run, lambda: self._orders.total),
+            "query_probe": self.queries.retry_starts,
+            "compilation": native_build.run,
+        }
 
     def problems(self, status: ReplicaStatus) -> Iterator[Problem]:
         if self.stats.compiled_failed:

@@ -6,7 +6,7 @@ over thousands of 4 kB pages. Translating their addresses then takes up to a ten
 Python's allocator maps 1 MB at a time, which is too little for the kernel to use a huge page by itself. A snapshot's
 fork also splits every huge page that is written to while the child runs. A background thread therefore asks the kernel
 to merge the pages again (`MADV_COLLAPSE`, Linux 6.1). This never changes the memory's content, and a failure is
-harmless.
+harmless. But a pass delays orders for tens of milliseconds, so only a node under heavy load merges.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import mmap
 import re
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -31,6 +31,7 @@ STEP_BYTES: Final = 8 * PAGE_BYTES  # per system call
 RESIDENT_MIN: Final = 0.8  # share of a mapping that must be in use, because a huge page also allocates the unused parts
 POLL_S: Final = 2.0
 BUSY_CORES: Final = 0.2  # a node that uses less CPU gains too little
+ORDERS_PER_S_MIN: Final = 10_000  # with fewer, the passes would cause most of the slowest orders
 HEAP_BYTES_MIN: Final = 64 * 1024 * 1024  # about the size of a node without orders
 PASS_CPU_S: Final = 0.1  # a pass stops after this much CPU time, and the next one continues
 PAUSE_FACTOR: Final = 20  # the pause after a pass is at least this multiple of its CPU time
@@ -80,13 +81,19 @@ def merge() -> float:
     return time.thread_time() - began
 
 
-async def run() -> None:
-    """Keep the heap in huge pages whenever this process is busy and large. Returns at once if the system has none."""
+async def run(count_orders: Callable[[], int] | None = None) -> None:
+    """Keep the heap in huge pages whenever this process is busy and large. Returns at once if the system has none.
+
+    `count_orders` returns the number of orders so far. If it is given, being busy also takes `ORDERS_PER_S_MIN`.
+    """
     if not is_supported():
         return
     while True:
         used = time.process_time()
+        orders = count_orders() if count_orders else 0
         await trio.sleep_until(next_tick(POLL_S))
+        if count_orders and count_orders() - orders < ORDERS_PER_S_MIN * POLL_S:
+            continue
         if time.process_time() - used >= BUSY_CORES * POLL_S and resident_bytes() >= HEAP_BYTES_MIN:
             await trio.sleep(max(0.0, PAUSE_FACTOR * await trio.to_thread.run_sync(merge) - POLL_S))
 

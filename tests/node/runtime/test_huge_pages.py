@@ -98,11 +98,19 @@ def test_resident_memory_counts_only_the_pages_in_use() -> None:
 
 
 @pytest.mark.parametrize(
-    ("cores", "megabytes", "pass_s", "passes"),
-    [(0.05, 500, 0.0, 0), (0.5, 50, 0.0, 0), (0.5, 500, 0.0, 20), (0.5, 500, 0.5, 4)],
+    ("cores", "orders_per_s", "megabytes", "pass_s", "passes"),
+    [
+        (0.05, 20_000, 500, 0.0, 0),
+        (0.5, 20_000, 50, 0.0, 0),
+        (0.9, 9_000, 500, 0.0, 0),
+        (0.5, 11_000, 500, 0.0, 20),
+        (0.5, 20_000, 500, 0.5, 4),
+        (0.5, None, 500, 0.0, 20),
+    ],
 )
 async def test_only_a_busy_and_large_node_merges_and_expensive_passes_are_rarer(
     cores: float,
+    orders_per_s: int | None,
     megabytes: int,
     pass_s: float,
     passes: int,
@@ -121,5 +129,8 @@ async def test_only_a_busy_and_large_node_merges_and_expensive_passes_are_rarer(
     monkeypatch.setattr(trio.to_thread, "run_sync", in_thread)
     with monkeypatch.context() as patch, trio.move_on_after(20.25 * POLL_S):
         patch.setattr(time, "process_time", lambda: cores * autojump_clock.current_time())
-        await huge_pages.run()
+        if orders_per_s is None:
+            await huge_pages.run()
+        else:
+            await huge_pages.run(lambda: round(orders_per_s * autojump_clock.current_time()))
     assert count == passes
