@@ -4,11 +4,11 @@ The leader compares, and has no deadline for a sync: a stall of all disks, or of
 It hands over when both of these are true:
 
 1. Enough other voters to form a majority have had an entry on disk for `BEHIND_S`, and the leader has not.
-2. They have then synced `PROBES` more entries, one after another, while the leader has synced none. The leader logs
-   no-ops for this, because clients' entries stop when `entries_in_flight_max` are uncommitted.
+2. They have meanwhile synced at least `PROBES` more entries, one after another, while the leader has synced none. The
+   leader logs no-ops for this, because clients' entries stop when `entries_in_flight_max` are uncommitted.
 
 The second rule shows that the other disks are much faster now. Nodes that queue for one slow disk can meet the first
-rule in turns, but not the second.
+rule in turns, but not the second. The probes run during the end of the wait, so that they do not lengthen the outage.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from consensus.peers import PeerSet
 
 BEHIND_S: Final = 0.7  # one sync of half a second must not cost every user a reconnect
 PROBES: Final = 5
+PROBING_S: Final = 0.25  # the probes begin this long before `BEHIND_S`; each usually takes one heartbeat interval
 
 
 class SlowLeader:
@@ -48,9 +49,10 @@ class SlowLeader:
         if others_index <= durable_index:
             return False
         self._synced_by_others.record(others_index, now)
-        if self._synced_by_others.waited_s(durable_index, now) < BEHIND_S or others_index < self._probe_index:
+        waited_s = self._synced_by_others.waited_s(durable_index, now)
+        if waited_s < BEHIND_S - PROBING_S or others_index < self._probe_index:
             return False
-        if self._probes < PROBES:
+        if self._probes < PROBES or waited_s < BEHIND_S:  # go on probing, so that the evidence is recent
             self._probes += 1
             self._probe_index = self._probe()
             return False

@@ -131,6 +131,30 @@ def test_a_short_hiccup_keeps_the_leader(cluster):
     assert cluster.has_first_leader() and cluster.acknowledged() == 7
 
 
+@pytest.mark.parametrize("cluster", ["abc", "abcde"], indirect=True)
+def test_stalls_of_half_a_second_keep_the_leader_however_often_they_come(cluster):
+    for _ in range(8):
+        cluster.sync_s[cluster.first.name] = inf
+        cluster.run(0.5, writes=True)
+        cluster.set_all(0.0)
+        cluster.run(0.06)
+    assert cluster.has_first_leader() and cluster.acknowledged() == 40
+
+
+def test_the_probes_do_not_delay_the_handover(cluster):
+    cluster.sync_s[cluster.first.name] = inf
+    cluster.run(0.9, writes=True)
+    assert cluster.others[0].core.raft.term == cluster.term + 1
+
+
+def test_the_leader_stays_if_the_other_disks_hang_too_after_the_first_probes(cluster):
+    cluster.sync_s[cluster.first.name] = inf
+    cluster.run(0.66, writes=True)
+    cluster.set_all(inf)
+    cluster.run(0.5)
+    assert cluster.has_first_leader() and not cluster.first.core.transfers.running
+
+
 @pytest.mark.parametrize(("cluster", "hung"), [("ab", 0), ("abc", 1), ("abcde", 2)], indirect=["cluster"])
 def test_the_leader_stays_if_the_healthy_nodes_are_no_majority(cluster, hung):
     for node in (cluster.first, *cluster.others[:hung]):
