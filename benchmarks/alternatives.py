@@ -1,6 +1,6 @@
 """The cluster compared with alternatives, using the same client and load in one run.
 
-    python -m benchmarks.alternatives [--rounds N] [--seconds S] [--only cluster|etcd|engine ...] [--json]
+    python -m benchmarks.alternatives [--rounds N] [--seconds S] [--offered-seconds S] [--only NAME ...] [--json]
 
     cluster   three durable nodes: limit orders as JSON on `/ws`
     etcd      three durable nodes: one gRPC put of the same bytes per order
@@ -10,6 +10,9 @@
 A raw-socket client (`benchmarks.wire_load`) costs the same for all. The contenders take turns, and each figure is
 the median of the rounds. Each gets concurrent requests, and then sequential ones. The latter are also compared with the
 minimum for a durable response: one synced append plus one loopback round trip.
+
+Both clusters are then started afresh, and are offered 2,000 and 5,000 requests per second (`benchmarks.fixed_rate`).
+There, latency counts from the time that a request was due.
 
 Both clusters use long election timeouts, so that a briefly busy machine does not end the run. Contenders that are not
 installed are skipped with a message.
@@ -35,9 +38,11 @@ import trio
 
 from benchmarks import bare_exchange
 from benchmarks.api_server import NO_LIMITS
+from benchmarks.catalogue import OFFERED_PERCENTILES, OFFERED_RATES, offered_name
 from benchmarks.contender import CONNECTIONS, UNANSWERED, Lone, Many, Wire, load
 from benchmarks.etcd import cluster as etcd
 from benchmarks.etcd.grpc import Puts
+from benchmarks.fixed_rate import Offered, offer
 from benchmarks.headline.flow import MAKER_TICKS, MID_TICKS
 from benchmarks.report import Figure, number, percentile, show
 from benchmarks.wire_load import apart, connect, masked, order_answers
@@ -50,6 +55,7 @@ from qaexchange import NotFound, TrioClient
 ORDERS: Final = 96  # prebuilt per connection and sent repeatedly
 INIT_CASH: Final = 10_000_000_000
 OURS: Final = "cluster"
+CLUSTERS: Final = (OURS, "etcd")
 RATE: Final = "requests/s"
 LEAST: Final = "one synced append and one round trip"
 LONE: Final = "one at a time p50"
@@ -215,6 +221,14 @@ def figures_of(name: str, note: str, rounds: list[tuple[Many, Lone]]) -> list[Fi
     return made
 
 
+def offered_figures(name: str, per_second: int, rounds: list[Offered]) -> Iterator[Figure]:
+    """Yield one contender's latencies at a fixed rate."""
+    note = "; ".join(_refused(sum(offered.refused for offered in rounds)))
+    for percent in OFFERED_PERCENTILES:
+        took_ms = median(percentile(offered.latencies_s, percent) * 1_000 for offered in rounds)
+        yield Figure(offered_name(name, per_second, percent), took_ms, "ms", note=note)
+
+
 def compared(figures: list[Figure]) -> Iterator[Figure]:
     """Put the other contenders' figures beside the cluster's, and the cluster's lone request beside etcd's."""
     values = {figure.name: figure.value for figure in figures}
@@ -243,10 +257,23 @@ async def measure(seconds: float, names: list[str], rounds: int = 1) -> list[Fig
     return list(compared([figure for name in names for figure in figures_of(name, notes[name], found[name])]))
 
 
+async def measure_offered(seconds: float, names: list[str], rounds: int = 1) -> list[Figure]:
+    """Measure the latency at each fixed rate. Each round starts the contender anew, and raises the rate in steps."""
+    found: dict[tuple[str, int], list[Offered]] = {(name, rate): [] for name in names for rate in OFFERED_RATES}
+    for name in names * rounds:
+        with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
+            async with CONTENDERS[name](Path(folder, name)) as contender:
+                for rate in OFFERED_RATES:
+                    found[name, rate].append(await apart(offer, contender.wire, rate, seconds))
+    figures = [figure for (name, rate), offered in found.items() for figure in offered_figures(name, rate, offered)]
+    return list(compared(figures))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, choices=range(1, 100), default=5, metavar="N", help="default: 5")
-    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each of the two loads")
+    parser.add_argument("--seconds", type=float, default=2.0, help="duration of the concurrent and sequential loads")
+    parser.add_argument("--offered-seconds", type=float, default=5.0, help="duration of each fixed rate")
     parser.add_argument("--only", choices=tuple(CONTENDERS), action="append", help="contender to run; default: all")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()
@@ -256,6 +283,8 @@ def main() -> None:
             names.remove(name)
             print(f"skipping {name}: {why}", file=sys.stderr)
     figures = trio.run(measure, options.seconds, names, options.rounds)
+    clusters = [name for name in names if name in CLUSTERS]
+    figures += trio.run(measure_offered, options.offered_seconds, clusters, options.rounds)
     show("A cluster of three nodes and its alternatives", figures, options.json)
 
 

@@ -31,7 +31,7 @@ BENCHMARKS: Final = {
     benchmark.name: benchmark
     for benchmark in (
         _of("headline", "--rounds 1 --seconds 1 --sustained 10", 3_600, _HEADLINE),
-        _of("alternatives", "--rounds 1 --seconds 1"),
+        _of("alternatives", "--rounds 1 --seconds 1 --offered-seconds 1"),
         _of("failover", "--strikes 1", arguments="--strikes 7 --only SIGKILL --only SIGSTOP --only etcd"),
         _of("outages", "--strikes 1 --only socket rest listener", 3_600, "--no-release"),
         Benchmark("balancer", "outages", tuple(_BALANCER.split()), ("--strikes", "1", "--only", "socket"), 1_800),
@@ -76,6 +76,11 @@ class Row:
     beside: str = ""  # for comparisons: the name of etcd's measurement, or the value that qaexchange-rs claims
 
 
+def offered_name(contender: str, per_second: int, percent: float) -> str:
+    """Return the name of a figure that `benchmarks.alternatives` measures at a fixed rate."""
+    return f"{contender}: {per_second:,} per second offered p{percent:g}"
+
+
 RATE: Final = Row("Requests, 48 in flight", "alternatives", "cluster: throughput", "etcd: throughput")
 LONE: Final = Row(
     "One request at a time, median", "alternatives", "cluster: one at a time p50", "etcd: one at a time p50"
@@ -107,6 +112,22 @@ BESIDE_ETCD: Final = (
     PAUSE,
     Row("The longest outage after a pause", "failover", "SIGSTOP, max", "etcd, SIGSTOP, max"),
     HUNG_DISK,
+)
+OFFERED_RATES: Final = (2_000, 5_000)
+OFFERED_PERCENTILES: Final = {50: "median", 99: "p99", 99.9: "p99.9"}
+OFFERED: Final = tuple(
+    Row(
+        f"{rate:,} per second, {label}",
+        "alternatives",
+        offered_name("cluster", rate, percent),
+        offered_name("etcd", rate, percent),
+    )
+    for rate in OFFERED_RATES
+    for percent, label in OFFERED_PERCENTILES.items()
+)
+OFFERED_BY_CLIENT: Final = (
+    Row("5,000 per second through the Python client, median", "headline", "5,000 per second offered: median latency"),
+    Row("The same, p99", "headline", "5,000 per second offered: p99 latency"),
 )
 BESIDE_CLAIMS: Final = (
     Row("Orders, three durable nodes", "headline", "batches of 100", "over 100,000 per s"),

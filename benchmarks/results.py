@@ -22,6 +22,8 @@ from benchmarks.catalogue import (
     BLOCKED,
     IN_README,
     IN_SHORT,
+    OFFERED,
+    OFFERED_BY_CLIENT,
     OTHERS,
     OVERLOAD,
     Row,
@@ -83,7 +85,7 @@ class Results:
 
     def missing(self, benchmark: str) -> list[str]:
         """Return the figures that the page or the READMEs want from a benchmark, and that its saved run lacks."""
-        pairs = dict.fromkeys((*BESIDE_ETCD, *IN_README))
+        pairs = dict.fromkeys((*BESIDE_ETCD, *OFFERED, *IN_README))
         rows = (*pairs, *IN_SHORT, *BESIDE_CLAIMS, *OVERLOAD, *OTHERS)
         wanted = [(row.benchmark, row.figure) for row in dict.fromkeys(rows)]
         wanted += [(row.benchmark, row.beside) for row in pairs if row.beside]
@@ -103,6 +105,7 @@ class Results:
             *section("In short", self._beside_etcd(IN_SHORT), _WITH_ETCD, self._in_short()),
             *self._failed_orders(),
             *section("Beside etcd", self._beside_etcd(_NOT_IN_SHORT), _WITH_ETCD, _ETCD),
+            *self._offered(),
             *section("Across cities", self._distance(), _ALL, _DISTANCE),
             *self._headline(),
             *section("Overload", self._rows(OVERLOAD), _ALONE, _OVERLOAD),
@@ -129,6 +132,16 @@ class Results:
         failures = self.figure("users", "failed orders and lost sockets")
         if failures is not None and failures.value:
             yield f"Orders failed at these loads: {failures.note}."
+
+    def _offered(self) -> Iterator[str]:
+        rows = list(self._beside_etcd(OFFERED))
+        if not rows:
+            return
+        rows += self._beside_etcd(OFFERED_BY_CLIENT)
+        yield from section("Latency at a fixed rate", rows, _WITH_ETCD, _OFFERED)
+        for figure in self._figures("alternatives"):
+            if figure.name.endswith("offered p50") and (notes := repeats.notes(self.runs["alternatives"], figure)):
+                yield f"{figure.name.removesuffix(' p50')}: {notes}."
 
     def _conditions(self) -> Iterator[str]:
         links: defaultdict[str, list[str]] = defaultdict(list)
@@ -334,6 +347,11 @@ _ETCD: Final = (
     "pause and from [a hung disk](../docs/operating.md#when-a-disk-hangs). "
     "The manual has the [outage of each client](../docs/failover.md#outages-by-client), and "
     "[the chaos results](../chaos/RESULTS.md) have our outages after other faults."
+)
+_OFFERED: Final = (
+    "Single requests arrive at even intervals, on 16 raw sockets for both systems. Latency counts from the time that a "
+    "request was due. The Python client has [its own order flow](#throughput-and-latency), and takes much more of the "
+    "shared CPU than a raw socket."
 )
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "

@@ -13,11 +13,12 @@ from h2.connection import H2Connection
 from h2.events import DataReceived, RequestReceived, SettingsAcknowledged, StreamEnded
 
 from benchmarks import alternatives, bare_exchange
-from benchmarks.alternatives import LEAST, Trading, compared, figures_of, orders
+from benchmarks.alternatives import LEAST, Trading, compared, figures_of, offered_figures, orders
 from benchmarks.bare_exchange import BareExchange
 from benchmarks.contender import Lone, Many, one_at_a_time
 from benchmarks.etcd import cluster as etcd
 from benchmarks.etcd.grpc import Puts
+from benchmarks.fixed_rate import Offered
 
 FULL = "8"  # gRPC's RESOURCE_EXHAUSTED
 
@@ -158,6 +159,17 @@ def test_others_are_compared_with_the_cluster_and_its_lone_request_with_etcds() 
     assert by_name["etcd: throughput"].note == "no accounts; 3 REFUSED"
     assert by_name["etcd: CPU of all its processes"].beside == "2 × cluster"
     assert not any(figure.beside for figure in compared(other))
+
+
+def test_a_fixed_rate_gives_the_median_of_each_percentile_over_the_rounds() -> None:
+    rounds = [Offered([number * scale / 1_000 for number in range(1, 1_001)], 2) for scale in (9, 1, 2)]
+    figures = list(offered_figures("etcd", 2_000, rounds))
+    assert {figure.name: round(figure.value) for figure in figures} == {
+        "etcd: 2,000 per second offered p50": 1_000,
+        "etcd: 2,000 per second offered p99": 1_980,
+        "etcd: 2,000 per second offered p99.9": 1_998,
+    }
+    assert {figure.note for figure in figures} == {"6 REFUSED"}
 
 
 def test_missing_contenders_are_reported(monkeypatch) -> None:

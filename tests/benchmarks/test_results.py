@@ -15,7 +15,9 @@ from msgspec import structs
 
 from benchmarks import __main__ as runner
 from benchmarks import repeats
+from benchmarks.alternatives import offered_figures
 from benchmarks.catalogue import BENCHMARKS, BESIDE_ETCD
+from benchmarks.fixed_rate import Offered
 from benchmarks.headline import summary
 from benchmarks.headline.load import Sample
 from benchmarks.headline.rounds import Measurements
@@ -234,6 +236,22 @@ def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> N
     in_readme = {"headline", "alternatives", "failover", "hung_disk"}
     assert set(results.to_publish()) == in_readme | {"outages", "balancer", "reconnect", "async_client", "settlement"}
     assert results.missing("hung_disk") == ["hung disk, p50", "etcd, hung disk, p50"]
+
+
+def test_the_page_puts_the_fixed_rates_beside_etcd_and_the_python_client(tmp_path: Path) -> None:
+    figures = []
+    for rate in (2_000, 5_000):
+        figures += offered_figures("cluster", rate, [Offered([0.002] * 995 + [0.008] * 5, 0)])
+        figures += offered_figures("etcd", rate, [Offered([0.004] * 1_000, 7 if rate == 5_000 else 0)])
+    results = Results(tmp_path)
+    results.save(made("headline", Report("", [Figure("5,000 per second offered: p99 latency", 30, "ms")])))
+    assert "Latency at a fixed rate" not in results.page()
+    results.save(made("alternatives", Report("", figures)))
+    page = results.page()
+    assert "| 2,000 per second, p99 | 2 ms | 4 ms | 0.50 |" in page
+    assert "| 5,000 per second, p99.9 | 8 ms | 4 ms | 2.00 |" in page
+    assert "| The same, p99 | 30 ms |" in page
+    assert "etcd: 5,000 per second offered: 7 REFUSED." in page and page.count("REFUSED") == 1
 
 
 def test_the_page_is_generated_from_the_saved_runs() -> None:
