@@ -141,6 +141,21 @@ def test_stalls_of_half_a_second_keep_the_leader_however_often_they_come(cluster
     assert cluster.has_first_leader() and cluster.acknowledged() == 40
 
 
+@pytest.mark.parametrize(("sync_s", "handovers"), [(0.3, 0), (0.4, 1)])
+def test_a_leader_whose_every_sync_is_slow_hands_over_if_two_syncs_exceed_the_wait(cluster, sync_s, handovers):
+    cluster.sync_s[cluster.first.name] = sync_s
+    cluster.run(4.0, writes=True)
+    assert cluster.leader.core.raft.term == cluster.term + handovers
+
+
+@pytest.mark.parametrize("others_sync_s", [0.4, 1.2])
+def test_a_slow_leader_stays_unless_the_other_disks_are_much_faster(cluster, others_sync_s):
+    cluster.set_all(others_sync_s)
+    cluster.sync_s[cluster.first.name] = 1.2
+    cluster.run(10.0, writes=True)
+    assert cluster.has_first_leader() and cluster.acknowledged() > 0
+
+
 def test_the_probes_do_not_delay_the_handover(cluster):
     cluster.sync_s[cluster.first.name] = inf
     cluster.run(0.9, writes=True)
