@@ -6,7 +6,7 @@ over thousands of 4 kB pages. Translating their addresses then takes up to a ten
 Python's allocator maps 1 MB at a time, which is too little for the kernel to use a huge page by itself. A snapshot's
 fork also splits every huge page that is written to while the child runs. A background thread therefore asks the kernel
 to merge the pages again (`MADV_COLLAPSE`, Linux 6.1). This never changes the memory's content, and a failure is
-harmless. But a pass delays orders for tens of milliseconds, so only a node under heavy load merges.
+harmless. But orders wait for a core while a pass runs, so only a node under heavy load merges.
 """
 
 from __future__ import annotations
@@ -84,7 +84,8 @@ def merge() -> float:
 async def run(count_orders: Callable[[], int] | None = None) -> None:
     """Keep the heap in huge pages whenever this process is busy and large. Returns at once if the system has none.
 
-    `count_orders` returns the number of orders so far. If it is given, being busy also takes `ORDERS_PER_S_MIN`.
+    `count_orders` returns the number of orders so far. If it is given, the pages are merged only while at least
+    `ORDERS_PER_S_MIN` orders arrive per second.
     """
     if not is_supported():
         return
