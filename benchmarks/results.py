@@ -350,8 +350,8 @@ _ETCD: Final = (
 )
 _OFFERED: Final = (
     "Single requests arrive at even intervals, on 16 raw sockets for both systems. Latency counts from the time that a "
-    "request was due. The Python client has [its own order flow](#throughput-and-latency), and takes much more of the "
-    "shared CPU than a raw socket."
+    "request was due. A rejection counts as a response, and any rejections are listed below the table. The Python "
+    "client has [its own order flow](#throughput-and-latency), and takes much more of the shared CPU than a raw socket."
 )
 _CLAIMS: Final = (
     "The Rust system that this project follows publishes these targets for a 16-core Ryzen 9 5950X. We could not build "
