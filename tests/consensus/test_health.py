@@ -131,6 +131,45 @@ def test_a_short_hiccup_keeps_the_leader(cluster):
     assert cluster.has_first_leader() and cluster.acknowledged() == 7
 
 
+@pytest.mark.parametrize("cluster", ["abc", "abcde"], indirect=True)
+def test_stalls_of_half_a_second_keep_the_leader_however_often_they_come(cluster):
+    for _ in range(8):
+        cluster.sync_s[cluster.first.name] = inf
+        cluster.run(0.5, writes=True)
+        cluster.set_all(0.0)
+        cluster.run(0.06)
+    assert cluster.has_first_leader() and cluster.acknowledged() == 40
+
+
+@pytest.mark.parametrize(("sync_s", "handovers"), [(0.3, 0), (0.4, 1)])
+def test_a_leader_whose_every_sync_is_slow_hands_over_if_two_syncs_exceed_the_wait(cluster, sync_s, handovers):
+    cluster.sync_s[cluster.first.name] = sync_s
+    cluster.run(4.0, writes=True)
+    assert cluster.leader.core.raft.term == cluster.term + handovers
+
+
+@pytest.mark.parametrize("others_sync_s", [0.4, 1.2])
+def test_a_slow_leader_stays_unless_the_other_disks_are_much_faster(cluster, others_sync_s):
+    cluster.set_all(others_sync_s)
+    cluster.sync_s[cluster.first.name] = 1.2
+    cluster.run(10.0, writes=True)
+    assert cluster.has_first_leader() and cluster.acknowledged() > 0
+
+
+def test_the_probes_do_not_delay_the_handover(cluster):
+    cluster.sync_s[cluster.first.name] = inf
+    cluster.run(0.9, writes=True)
+    assert cluster.others[0].core.raft.term == cluster.term + 1
+
+
+def test_the_leader_stays_if_the_other_disks_hang_too_after_the_first_probes(cluster):
+    cluster.sync_s[cluster.first.name] = inf
+    cluster.run(0.66, writes=True)
+    cluster.set_all(inf)
+    cluster.run(0.5)
+    assert cluster.has_first_leader() and not cluster.first.core.transfers.running
+
+
 @pytest.mark.parametrize(("cluster", "hung"), [("ab", 0), ("abc", 1), ("abcde", 2)], indirect=["cluster"])
 def test_the_leader_stays_if_the_healthy_nodes_are_no_majority(cluster, hung):
     for node in (cluster.first, *cluster.others[:hung]):
