@@ -134,6 +134,8 @@ def judge(place: Path, console: Console) -> Outcome:
         f"  {'the exchange: ' if of_program else ''}[{_STYLES[outcome]}]{outcome}[/]",
         f": {reason}" if reason else "",
     )
+    if ended.bug:
+        _print(console, "", f"  the nodes had the planted bug {ended.bug}, so this run says nothing about the release")
     if result is not None:
         _print_exchange(place, ended, result, console)
     warning = directory.starvation(ended, result)

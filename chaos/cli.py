@@ -335,7 +335,7 @@ def list_scenarios() -> None:
 @app.command()
 def replay(target: Target) -> None:
     """Run the checkers again on saved chaos runs, without a cluster. The same directory always gives the same
-    verdict.
+    verdict, which replaces its verdict.json.
     """
     from rich.console import Console
 

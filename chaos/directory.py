@@ -67,6 +67,7 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     unused_checks: Sequence[str] = SPECIAL_CHECKS  # the checkers for which the scenario provides no evidence
     release: str = ""  # of qaexchange; for `attach`, of the nodes
     raft: Mapping[str, int] = {}  # all `[raft]` settings in the cluster's configuration
+    bug: str = ""  # planted in the nodes
 
 
 def outcome(run: Run, verdict: Verdict | None) -> Outcome:

@@ -78,6 +78,12 @@ class LogCollector:
         for node in self._nodes:
             self._look(node, over=True)
 
+    def detach(self) -> None:
+        """Replace the hard links with copies, so that nodes that keep running no longer change the saved files."""
+        for kept in sorted(self._into.glob("*/*")):
+            if kept.stat().st_nlink > 1:
+                _copy(kept, kept)
+
     def _look(self, node: str, *, over: bool) -> None:
         """Collect one node's Raft log segments. `over` means that the node has stopped writing to them."""
         directory = self._nodes[node]
@@ -115,9 +121,13 @@ class LogCollector:
             raise
         except OSError:  # the node's disk is another file system
             if complete:
-                copy = kept.with_suffix(".part")  # if the disk fails mid-copy, the next pass copies it again
-                shutil.copyfile(file, copy)
-                copy.replace(kept)
+                _copy(file, kept)
+
+
+def _copy(file: Path, kept: Path) -> None:
+    copy = kept.with_suffix(".part")  # if the disk fails mid-copy, the next pass copies it again
+    shutil.copyfile(file, copy)
+    copy.replace(kept)
 
 
 @dataclass(frozen=True, slots=True)

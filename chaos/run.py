@@ -84,6 +84,7 @@ async def run_scenario(
         command=command(scenario, seed, run_options),
         unused_checks=_unused_checks(scenario, size),
         release=RELEASE,
+        bug=run_options.bug,
     )
     raft: dict[str, int] = {}
 

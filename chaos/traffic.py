@@ -96,6 +96,8 @@ async def traffic(
                         await attached.finish(history)
     finally:
         keeper.finish()
+        if attached is not None:
+            keeper.detach()
 
 
 async def converged(config: ClusterConfig, history: History, *, busy: bool = False) -> None:

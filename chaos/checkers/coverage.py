@@ -121,7 +121,7 @@ class _Retries:
 @dataclass(slots=True)
 class _Read:
     node: str
-    missed_index: int  # of a write that another node had acknowledged when the read began
+    missed_index: int  # of the newest write that had been acknowledged when the read began
     claimed_s: float = inf  # when the node next said that it leads
 
 
@@ -135,7 +135,7 @@ class _DeposedReads:
     def __init__(self) -> None:
         self._deposed: set[tuple[str, int]] = set()  # each with its term
         self._terms: dict[str, int] = {}  # node → the last term in which it led
-        self._newest_write = (0, "")  # its log index, and the node that acknowledged it
+        self._acknowledged_index = 0
         self._reads: dict[int, _Read] = {}  # by operation
 
     @property
@@ -145,15 +145,13 @@ class _DeposedReads:
     def record(self, record: AnyRecord, setup: Setup) -> None:
         if isinstance(record, Invoke) and record.client.startswith(READER):
             node = setup.nodes[record.client.removeprefix(READER)]
-            index, writer = self._newest_write
-            if writer not in ("", node):
-                self._reads[record.op] = _Read(node, index)
+            self._reads[record.op] = _Read(node, self._acknowledged_index)
         elif isinstance(record, Seen) and not record.problem:
             self._record_status(record)
         elif isinstance(record, Done) and record.op in self._reads:
             self._record_answer(record)
-        elif isinstance(record, Done) and record.log_index and record.node in setup.nodes:
-            self._newest_write = max(self._newest_write, (record.log_index, setup.nodes[record.node]))
+        elif isinstance(record, Done):
+            self._acknowledged_index = max(self._acknowledged_index, record.log_index)
 
     def _record_status(self, seen: Seen) -> None:
         if seen.role == "leader":
@@ -185,13 +183,15 @@ class _HungLeaders:
     """Counts the hung disks of a leader that, if it had stayed, would have failed the run.
 
     In a scenario file, the disk must hang for longer than `max_outage`, while nothing else could move the leadership or
-    excuse the outage. A built-in scenario itself fails if the leader stays.
+    excuse the outage. A built-in scenario itself fails if the leader stays. A leader that stays and goes on committing
+    causes no outage, so it does not count.
     """
 
     def __init__(self) -> None:
         self.count = 0
         self._limit_s: float | None = None
         self._has_majority = True
+        self._last_write_s = 0.0
         self._leader = (0, "")  # the highest term in which a leader was seen, and that leader
         self._active: dict[int, set[str]] = {}  # a fault's number → the nodes that it hits
         self._hangs: dict[int, str] = {}  # a fault's number → the leader whose disk it holds
@@ -202,6 +202,8 @@ class _HungLeaders:
             self._limit_s = record.seconds
         elif isinstance(record, Seen) and record.role == "leader":
             self._leader = max(self._leader, (record.term, record.node))
+        elif isinstance(record, Done) and record.log_index:
+            self._last_write_s = record.at_s
         elif isinstance(record, Majority):
             self._has_majority = record.exists
             self._end_excused(record.at_s, len(setup.nodes))
@@ -230,9 +232,11 @@ class _HungLeaders:
                 self._end(number, at_s)
 
     def _end(self, number: int, at_s: float) -> None:
-        self._hangs.pop(number, None)
+        hung_leader = self._hangs.pop(number, None)
         hung_s = at_s - self._since_s.pop(number, at_s)
-        self.count += self._limit_s is not None and hung_s > self._limit_s
+        if self._limit_s is not None and hung_s > self._limit_s:
+            _, leader = self._leader
+            self.count += leader != hung_leader or at_s - self._last_write_s > self._limit_s
 
 
 class _Restarts:

@@ -94,7 +94,7 @@ def test_a_retry_counts_if_a_test_clients_command_had_run(account, code, expecte
     assert counts([WRITE], steps)["retry"] == expected
 
 
-ACKNOWLEDGED = Done(1, 0, "ok", "http://n2", log_index=20)
+ACKNOWLEDGED = Done(1, 0, "ok", "http://a-proxy-of-n2", log_index=20)
 READ = Invoke(2, 1, "reader of http://n1", "read_account", {}, "linearizable")
 REFUSED = Done(2.01, 1, "fail", "http://n1", code=7002)
 
@@ -155,6 +155,13 @@ def test_a_hung_disk_counts_if_a_leader_that_stayed_would_exceed_the_limit(first
         assert counts(in_order(records))["hung-leader"] == expected, seed
         outcomes.add(expected)
     assert outcomes == {True, False}
+
+
+@pytest.mark.parametrize(("leader", "term", "expected"), [("n2", 2, 1), ("n1", 1, 0)])
+def test_a_hung_leader_that_goes_on_committing_was_not_replaced(leader, term, expected):
+    records = [OutageLimit(0, 3), Seen(0, "n1", "leader", 1), *fault(1, "hung disk", "n1", 1, 9)]
+    records += [Seen(7, leader, "leader", term), Done(8, 0, "ok", log_index=20)]
+    assert counts(in_order(records))["hung-leader"] == expected
 
 
 @pytest.mark.parametrize(("label", "target", "expected"), [("hang-disk", "n1", 0), ("", "n1", 1), ("", "n1, n2", 0)])

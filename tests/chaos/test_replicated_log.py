@@ -170,3 +170,13 @@ def test_gap_in_all_logs_is_an_error(tmp_path: Path) -> None:
     keeper(tmp_path, node).finish()
     with pytest.raises(LogError, match="no log holds entry 1"):
         list(ReplicatedLog(tmp_path / "log").entries(NOBODY))
+
+
+def test_a_detached_log_no_longer_follows_its_node(tmp_path: Path) -> None:
+    node = Node(tmp_path, "n1")
+    collector = keeper(tmp_path, node)
+    node.add(1, 2, 1)
+    collector.finish()
+    collector.detach()
+    node.add(3, 4, 1)
+    assert ReplicatedLog(tmp_path / "log").last == 2

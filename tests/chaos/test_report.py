@@ -155,7 +155,7 @@ def test_an_invalid_run_on_a_starved_machine_should_be_repeated(tmp_path):
 
 
 def test_a_passed_run_says_what_it_did_not_test_or_judge(tmp_path, monkeypatch):
-    a_run(tmp_path / "run", run=structs.replace(RUN, release="1.2.3", raft={"election_min_ms": 777}))
+    a_run(tmp_path / "run", run=structs.replace(RUN, release="1.2.3", raft={"election_min_ms": 777}, bug="no-fsync"))
     (tmp_path / "run/scenario.toml").write_text("# <mine>\n")
     verdict = said()
     verdict.tested = {"commit": 0, "retry": 3, "reads": None}
@@ -166,6 +166,7 @@ def test_a_passed_run_says_what_it_did_not_test_or_judge(tmp_path, monkeypatch):
     page = Report.of(tmp_path).page()
     for text in (printed.getvalue(), re.sub("<[^>]+>", " ", page)):
         assert re.search("only committed commands are acknowledged +not tested; use isolate-and-kill", text)
+        assert "planted bug no-fsync" in text
         assert re.search("a retry runs once +tested 3 times", text)
         assert re.search("reads are not stale +not recorded", text)
         assert "were not judged, because no scenario file set max_outage; the longest was 15.00 s" in text
