@@ -96,6 +96,10 @@ class RunView:
         return {name: one for name, one in figures.items() if not name.startswith(_COUNTED)}
 
     @property
+    def requires_features(self) -> bool:
+        return any(name.startswith("feature: ") for name in self.metrics)
+
+    @property
     def exchange_outcome(self) -> directory.Outcome:
         return directory.exchange_outcome(self.run, self.verdict)
 
