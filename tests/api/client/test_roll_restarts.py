@@ -97,7 +97,7 @@ class TwoMonths(Market):
 
     def positions(self, _):
         found = []
-        for month in (OLD, NEW):
+        for month in sorted({OLD, NEW} | {month for month, _ in self.held}):
             position = Body(instrument_id=month, volume_long_his=0, volume_short_his=0)
             position.volume_long = position.volume_long_today = self.held[month, 1]
             position.volume_short = position.volume_short_today = self.held[month, -1]
@@ -157,6 +157,47 @@ def test_a_strategy_keeps_the_remaining_lots_with_their_stop(sign, capsys):
         assert not +market.held
         assert CLOSED not in capsys.readouterr().out
     assert seen == {(3, 0), (1, 0), (0, 0), (0, 2), (0, 3)}
+
+
+def test_a_stop_that_fills_in_the_old_month_just_before_a_kill_trades_once():
+    class Holder(Strategy):
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.submit("ru", "BUY", "OPEN", 9)
+                self.submit_stop("ru", "SELL", "CLOSE", 2, 90)
+
+    def fall(market):
+        market.settle()
+        market.price = 90
+
+    def kill_after_fill(new):
+        TwoMonths.submit(market, new)
+        market.kill()
+
+    market = TwoMonths()
+    market.run(Holder, 101)
+    market.submit = kill_after_fill
+    market.run(Holder, fall, 90)
+    assert (market.net(OLD), market.unrolled()) == (7, 7)
+    del market.submit
+    market.run(Holder, *[90] * 9)
+    assert (market.net(), market.unrolled()) == (7, 7)
+
+
+def test_lots_in_a_third_month_are_no_part_of_a_roll(capsys):
+    class Holder(Strategy):
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.submit("ru", "BUY", "OPEN", 3)
+                self.submit_stop("ru", "SELL", "CLOSE", 3, 90)
+
+    market = TwoMonths()
+    market.run(Holder, 101)
+    market.trade("SHFE.ru2201", "BUY", "OPEN", 4)
+    market.run(Holder, TwoMonths.settle, 100)
+    left = market.net()
+    market.run(Holder, 100)
+    assert f"is {left} instead of 3" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

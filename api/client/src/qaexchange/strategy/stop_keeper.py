@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from string import digits
 
 from qaexchange import models
 from qaexchange.strategy import idle_runs
@@ -123,13 +122,22 @@ class StopKeeper:
 
     def _fired_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
         """Count the lots that triggered stops have closed between the last save and the end of their run."""
-        firing = {side_of(stop) for stop in stops if stop.is_firing}
+        triggered = [stop for stop in stops if stop.is_firing]
+        firing: dict[Side, Side] = {}  # the side of a trade -> that of its stop
+        for stop in triggered:
+            if stop.product:  # during a roll, it trades in the old month
+                firing |= {(month, stop.direction): side_of(stop) for month in self._main_months(stop.product)}
+        firing |= {side_of(stop): side_of(stop) for stop in triggered}
         closes = [trade for trade in trades if trade.offset != "OPEN" and side_of(trade) in firing]
         fired = Counter[Side]()
         for trade, mark in self._host.reader.own_trades(closes):
             if not mark.for_target:
-                fired[side_of(trade)] += trade.volume
+                fired[firing[side_of(trade)]] += trade.volume
         return fired
+
+    def _main_months(self, product: str) -> set[str]:
+        """Return a product's present and former main contracts."""
+        return {month for _, month in self._host.rolls(product)}
 
     def _place(self, stop: Order, saved: SavedStop) -> None:
         trader = self._trader
@@ -162,8 +170,7 @@ class StopKeeper:
 
     def _warn_of_unfinished_rolls(self, positions: Mapping[str, int]) -> None:
         for product, expected in positions.items():
-            sides = [side for side in self._lots if side[0].rstrip(digits) == product]
-            held = sum(sign_of(side) * self._lots[side] for side in sides)
+            held = sum(self._lots[month, "SELL"] - self._lots[month, "BUY"] for month in self._main_months(product))
             if held != expected:
                 self._trader.log(
                     f"warning: the position in {product} is {held} instead of {expected}, because the last run ended "
