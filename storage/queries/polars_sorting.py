@@ -31,16 +31,28 @@ def pin_sort_keys(tree: exp.Expr) -> None:
 
 
 def _group_keys(query: exp.Query) -> list[exp.Expr]:
-    """Return the expressions that a query groups by, including the results that it names by position or alias."""
+    """Return the expressions that a query groups by, including the results that it names by position, alias or ALL."""
     group = query.args.get("group")
     if group is None:
         return []
     keys = list(group.expressions)
     for position, result in enumerate(query.selects, 1):
         is_named = any(isinstance(key, exp.Column) and key.name == result.alias for key in group.expressions)
-        if is_named or exp.Literal.number(position) in group.expressions:
+        is_implied = group.args.get("all") and not result.find(exp.AggFunc)
+        if is_named or is_implied or exp.Literal.number(position) in group.expressions:
             keys.append(result.unalias())
-    return keys
+    return list(map(_plain, keys))
+
+
+def _plain(expression: exp.Expr) -> exp.Expr:
+    """Return a copy without parentheses and table names, which polars ignores when it looks for a group key."""
+    copy = expression.unnest().copy()
+    for node in list(copy.walk()):
+        if isinstance(node, exp.Paren):
+            node.replace(node.this)
+        elif isinstance(node, exp.Column):
+            node.set("table", None)
+    return copy
 
 
 def _cast_numeric_choices(order: exp.Order, group_keys: list[exp.Expr]) -> None:
@@ -50,7 +62,9 @@ def _cast_numeric_choices(order: exp.Order, group_keys: list[exp.Expr]) -> None:
     """
 
     def stays_whole(node: exp.Expr) -> bool:
-        return isinstance(node, exp.AggFunc | exp.Window | exp.Query) or node in group_keys
+        if isinstance(node, exp.AggFunc | exp.Window | exp.Query):
+            return True
+        return any(type(node) is type(key) and _plain(node) == key for key in group_keys)
 
     for node in list(order.walk(prune=stays_whole)):
         if not isinstance(node, exp.Case | exp.If) or node.arg_key == "ifs":

@@ -131,10 +131,14 @@ def test_a_sort_key_may_choose_between_numbers(databases, text, key):
         "SELECT {key} AS k, seq, COUNT(*) FROM trades GROUP BY k, seq ORDER BY {key}, seq LIMIT 9",
         "SELECT {key} AS k, COUNT(*) FROM trades GROUP BY 1 ORDER BY IF(COUNT(*) > 9, 0, 1), {key} LIMIT 9",
         "SELECT {key} AS k, volume, direction FROM trades GROUP BY 2, 3 ORDER BY {key}, volume, direction LIMIT 9",
+        "SELECT {key} AS k, seq, COUNT(*) FROM trades GROUP BY ALL ORDER BY {key}, seq LIMIT 9",
+        "SELECT ({key}) AS k, seq, COUNT(*) FROM trades GROUP BY 1, 2 ORDER BY {key}, seq LIMIT 9",
+        "SELECT ({key}) AS k, seq, COUNT(*) FROM trades GROUP BY 1, 2 ORDER BY ({key}), seq LIMIT 9",
+        "SELECT {key} AS k, seq, COUNT(*) FROM trades t GROUP BY 1, 2 ORDER BY {qualified}, seq LIMIT 9",
     ],
 )
 def test_a_sort_key_may_repeat_a_group_key_that_chooses_between_numbers(databases, text, key):
-    query = text.format(key=key)
+    query = text.format(key=key, qualified=key.replace("volume", "t.volume"))
     assert difference(databases.ours(query).rows(), databases.theirs(query), ordered=True) is None
 
 
