@@ -129,6 +129,12 @@ def test_an_account_is_picked_by_its_owners_name_and_lists_its_transactions(open
     expect(form.locator("label.danger")).to_contain_text(account)
     expect(form).not_to_contain_text("王")
 
+    _, _, other = market.trader()
+    go(form.page, f"admin/risk?account={other}")
+    expect(form.locator("label.danger")).to_contain_text(other)
+    expect(form.locator("[name=account_id]")).to_have_value(other)
+    expect(form).not_to_contain_text(account)
+
 
 def test_staff_see_only_the_controls_that_they_may_use(open_page, market):
     _, _, account = market.trader()

@@ -1,5 +1,5 @@
 /** A field for an account's id, which also finds accounts by name. */
-import { useRef, useState } from 'preact/hooks'
+import { useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { AccountRow } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { hasPermission } from '../../core/state'
@@ -20,6 +20,11 @@ interface Props {
 export function AccountPicker({ initial, optional, changed }: Props) {
   const [text, setText] = useState(initial)
   const input = useRef<HTMLInputElement>(null)
+  useLayoutEffect(() => {
+    if (initial === text) return
+    input.current!.value = initial // a link or the Back button has named another account
+    setText(initial)
+  }, [initial])
   const isChosen = isWholeAccountId(text)
   const path = `/admin/accounts?page_size=${MATCHES_MAX}&search=${encodeURIComponent(text)}`
   const { data: found, error } = useQuery<{ accounts: AccountRow[]; total: number }>(
