@@ -29,6 +29,8 @@ raft = {election_min_ms = 1000, election_max_ms = 2000, submit_timeout_ms = 2000
 faults = [
     {fault = "isolate-and-kill"},
     {fault = "isolate-and-pause", seconds = 1},
+    {fault = "isolate-and-pause", seconds = 1},
+    {fault = "isolate-and-pause", seconds = 1},
     {fault = "cut", to = "follower", seconds = 1},
 ]
 """
