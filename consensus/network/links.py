@@ -117,7 +117,8 @@ class Links:
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             if self._transport.peer_set.waits():
-                log.info("waiting to be added to the cluster: `qaexchange node add %s`", self._config.node)
+                action = "add" if self._config.node in self._config.later_members else "recover"
+                log.info("waiting to be added to the cluster: `qaexchange node %s %s`", action, self._config.node)
             self.members_changed()
             for member in self._config.awaited_later:
                 nursery.start_soon(self._ask_for_history, member)

@@ -56,6 +56,9 @@ def obstacles(bundle: Bundle, config: ClusterConfig, *, replaces: bool) -> Itera
         except IdentityError:
             yield f"{config.data_dir}: holds data from before the restore; move it and {config.path.name} away first"
             return
+    if bundle.manifest.node and (problem := _other_cluster(config, bundle.manifest.node)):
+        yield problem
+        return
     if not replaces:
         yield from _conflicts(bundle, config)
     yield from _unwritable(config)
@@ -64,13 +67,30 @@ def obstacles(bundle: Bundle, config: ClusterConfig, *, replaces: bool) -> Itera
     node = config.node(bundle.manifest.node)
     if not has_disk(config, node.name) and (problem := bind_problem(node)):
         yield f"{problem}; run `ss -ltnp` to find the process"
+    if problem := secrets_problem(bundle, config):
+        yield problem
+
+
+def _other_cluster(config: ClusterConfig, name: str) -> str:
+    """Return an error if the node's directory belongs to another cluster, or an empty string."""
+    owner = disk_identity.cluster_of(config, name)
+    if owner in ("", config.id):
+        return ""
+    return (
+        f"the bundle is for cluster {config.id!r}, but {config.node_dir(name)} belongs to cluster {owner!r}. Make the "
+        "bundle in that cluster's directory; after a restore, that is the one that `restore` wrote"
+    )
+
+
+def secrets_problem(bundle: Bundle, config: ClusterConfig) -> str:
+    """Return why a node could not start with the secrets in its bundle, or an empty string."""
     with staged(bundle, config) as there:
         for load in _LOADED:
             try:
-                load(there, node.name)
+                load(there, bundle.manifest.node)
             except (SecretsError, ConfigError) as error:
-                yield str(error).replace(str(there.data_dir), str(config.data_dir))
-                return
+                return str(error).replace(str(there.data_dir), str(config.data_dir))
+    return ""
 
 
 def has_disk(config: ClusterConfig, name: str) -> bool:

@@ -165,6 +165,15 @@ def load(config: ClusterConfig, name: str) -> DiskIdentity:
     return identity
 
 
+def cluster_of(config: ClusterConfig, name: str) -> str:
+    """Return the cluster id in a node's identity file, or an empty string if the file is missing or unusable."""
+    try:
+        with path_of(config, name).open("rb") as file:
+            return json_files.decode(file.read(FILE_BYTES_MAX), DiskIdentity, newest=FORMAT).cluster
+    except (OSError, UnicodeDecodeError, json_files.LaterFile, msgspec.DecodeError):
+        return ""
+
+
 def begin(config: ClusterConfig, name: str) -> None:
     """Create the Raft log on a node's first start, and record in `identity.json` that it exists. This call blocks.
 

@@ -73,6 +73,10 @@ def join(
     replace: Annotated[
         bool, typer.Option("--replace", help="Overwrite an existing configuration and secrets that differ.")
     ] = False,
+    formed: Annotated[
+        bool,
+        typer.Option("--formed", help="The cluster has run before, so an empty disk must wait for `node recover`."),
+    ] = False,
 ) -> None:
     """Set up this machine as a node or a client of a cluster, from an installation archive (bundle).
 
@@ -80,7 +84,7 @@ def join(
     """
     from node.cli.operations.machines import join as run
 
-    run(bundle, to, replace=replace)
+    run(bundle, to, replace=replace, formed=formed)
 
 
 @app.command(rich_help_panel=OPERATION)

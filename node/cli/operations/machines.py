@@ -120,9 +120,11 @@ def _one(found: list[machines.Host], text: str) -> list[machines.Host]:
     return found
 
 
-def join(file: Path, directory: Path, *, replace: bool) -> None:
+def join(file: Path, directory: Path, *, replace: bool, formed: bool = False) -> None:
     """Install a node's or a client's installation archive (bundle) into `directory`. Raises SecretsError, ConfigError
     or CannotJoin.
+
+    With `formed`, a new data directory waits to be admitted, even if no node responds.
     """
     found = bundles.read(file)
     config = install_join.planned_config(found, directory.resolve())
@@ -133,6 +135,8 @@ def join(file: Path, directory: Path, *, replace: bool) -> None:
     overview = _ask_cluster(found, config)
     # True if a running node knows this node by a disk that is not on this machine.
     known = any(member.name == name and member.disk for view in overview.views for member in view.members)
+    if formed and name and not (install_join.has_disk(config, name) or config.node(name).joins):
+        known = True
     changes = replaced_config.keep_old(config.path, found.config)
     new = install_join.install(found, config, known=known)
     for line in changes:

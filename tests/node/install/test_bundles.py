@@ -153,6 +153,29 @@ def test_node_bundle_adds_a_new_host(workdir: Path, tmp_path: Path, capsys) -> N
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("has_lost_its_log", [False, True])
+def test_replace_rejects_only_a_node_bundle_of_another_cluster(workdir, tmp_path, capsys, has_lost_its_log):
+    there, other = tmp_path / "machine", tmp_path / "other"
+    other.mkdir()
+    addresses = ",".join(f"{node.api}:{node.raft.port}" for node in load_config().nodes)
+    assert main(["init", "--hosts", addresses, "--id", "theirs", "--config", str(other / "cluster.toml")]) == 0
+
+    def join(bundle):
+        return main(["join", str(bundle), "--to", str(there), "--replace"])
+
+    assert join(workdir / "bundles/n1.tar.gz") == 0
+    identity = there / "data/n1/identity.json"
+    identity.write_text(json.dumps(json.loads(identity.read_bytes()) | {"began": has_lost_its_log}))
+    before = tree(there)
+    capsys.readouterr()
+    assert join(other / "bundles/n1.tar.gz") == 1
+    said = " ".join(capsys.readouterr().err.split())
+    assert "is for cluster 'theirs'" in said and "belongs to cluster 'ours'" in said
+    assert tree(there) == before
+    assert join(workdir / "bundles/n1.tar.gz") == 0
+    assert join(other / "bundles/clients.tar.gz") == 0
+
+
 def test_client_bundle_has_no_secrets(workdir: Path, tmp_path: Path) -> None:
     assert main(["join", "bundles/clients.tar.gz", "--to", str(tmp_path / "desk")]) == 0
     assert set(tree(tmp_path / "desk")) == {"cluster.toml", "data/secrets/tls/ca.pem"}
