@@ -155,5 +155,5 @@ def forwarding_fault(settings: ApiSettings, status: ReplicaStatus) -> str:
         return ""
     return (
         f"cannot reach the API of the leader {status.leader}, so the requests that it forwards fail; check the "
-        "firewalls between their `api` addresses"
+        "DNS names of their `api` addresses, and the firewalls between them"
     )

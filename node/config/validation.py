@@ -158,7 +158,10 @@ def _check_raft(raft: RaftConfig) -> None:
         )
         raise TermError("raft.election_max_ms", raft.election_max_ms, problem)
     if raft.submit_timeout_ms < raft.election_max_ms:
-        problem = f"would expire before an election can finish; use election_max_ms = {raft.election_max_ms} or more"
+        problem = (
+            f"would expire before an election can finish; raise submit_timeout_ms to {raft.election_max_ms} or more, "
+            "the value of election_max_ms"
+        )
         raise TermError("raft.submit_timeout_ms", raft.submit_timeout_ms, problem)
     if raft.waiting_commands_max < raft.entry_commands_max:
         problem = (

@@ -14,6 +14,7 @@ from node.doctor import cluster, full_server, gateways, growth, machine, nodes
 from node.doctor.findings import Diagnosis, Finding
 from node.errors import SecretsError
 from node.install import preflight
+from node.observability import leader_changes
 from node.observability.cluster_status import Overview, PollResult, StatusPoller, explain
 from node.observability.distances import round_trips
 from node.runtime.clock import SystemClock
@@ -29,6 +30,8 @@ def examine(path: Path | None, *, timeout_s: float) -> Diagnosis:
     overview = _look(config, timeout_s)
     forecasts = growth.forecasts(config, [node.name for node in nodes.local_nodes(config)], SystemClock().wall_ns())
     findings = [*_joined(_findings(config, overview)), *growth.warnings(forecasts)]
+    if notice := leader_changes.notice(config, overview, timeout_s):
+        findings.append(Finding("cluster", notice, wrong=False))
     healthy = not any(one.wrong for one in findings)
     return Diagnosis(healthy, _summary(overview), findings, forecasts, round_trips(overview))
 

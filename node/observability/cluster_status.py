@@ -392,26 +392,34 @@ def _connect_problem(error: BaseException | None) -> str:
 
 def look_once(config: ClusterConfig, timeout_s: float) -> Overview:
     """Poll all nodes in parallel, blocking for at most `timeout_s`. Raises SecretsError."""
+    responses = get_from_all(config, config.nodes, "/api/cluster", timeout_s)
+    results = tuple(_result(config, node, *responses[node.name]) for node in config.nodes)
+    return Overview(results, DivergenceDetector().observe([one.view for one in results if one.view is not None]))
+
+
+def get_from_all(
+    config: ClusterConfig, nodes: Sequence[NodeConfig], path: str, timeout_s: float
+) -> dict[str, tuple[int, bytes, str]]:
+    """Return each node's (status, body, error text) for a GET request, within `timeout_s`. Raises SecretsError."""
     trust, deadline = client_tls.trust(config), time.monotonic() + timeout_s
     responses: dict[str, tuple[int, bytes, str]] = {}
 
     def ask(node: NodeConfig) -> None:
         with suppress(TimeoutError):
-            responses[node.name] = _get_status(node, trust, timeout_s)
+            responses[node.name] = _get_status(node, trust, timeout_s, path)
 
     # Daemon threads, so that a node that trickles its response cannot delay the exit.
-    threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in config.nodes]
+    threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in nodes]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(max(0.0, deadline - time.monotonic()))
     silence = (0, b"", f"{_NO_ANSWER} {timeout_s:g} s")
-    results = tuple(_result(config, node, *responses.get(node.name, silence)) for node in config.nodes)
-    return Overview(results, DivergenceDetector().observe([one.view for one in results if one.view is not None]))
+    return {node.name: responses.get(node.name, silence) for node in nodes}
 
 
-def _get_status(node: NodeConfig, trust: ssl.SSLContext, timeout_s: float) -> tuple[int, bytes, str]:
-    """Return (status, body, error text) for `GET /api/cluster`. Blocks. Raises TimeoutError."""
+def _get_status(node: NodeConfig, trust: ssl.SSLContext, timeout_s: float, path: str) -> tuple[int, bytes, str]:
+    """Return (status, body, error text) for a GET request. Blocks. Raises TimeoutError."""
     url = urlsplit(node.api_url)
     if url.scheme == "https":
         connection: http.client.HTTPConnection = http.client.HTTPSConnection(
@@ -423,7 +431,7 @@ def _get_status(node: NodeConfig, trust: ssl.SSLContext, timeout_s: float) -> tu
     try:
         connection.connect()
         connected = True
-        connection.request("GET", f"{url.path}/api/cluster")
+        connection.request("GET", f"{url.path}{path}")
         response = connection.getresponse()
         body = response.read(RESPONSE_BYTES_MAX + 1)
     except TimeoutError:

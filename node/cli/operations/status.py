@@ -12,6 +12,7 @@ from node.config.loader import ClusterConfig, load_config
 from node.console.backups_line import backups_line
 from node.console.screen import console, print_json, say
 from node.errors import SecretsError
+from node.observability import leader_changes
 from node.observability.cluster_status import NodeView, Overview, config_warnings, explain, look_once, releases
 
 
@@ -58,6 +59,8 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
             say(line)
         for text in config_warnings(overview):
             say(f"warning: {text}")
+        if notice := leader_changes.notice(config, overview, timeout_s):
+            say(f"warning: {notice}")
         if overview.can_commit and any_saved(config.id) and (advice := _advice(config, timeout_s)):
             console().print(advice)
     return 0 if overview.can_commit and not (overview.disagreements or overview.other_histories) else 1

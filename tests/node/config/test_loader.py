@@ -402,6 +402,7 @@ def test_an_odd_cluster_is_accepted(write, count):
         ("election_max_ms = 310", "raft.election_max_ms = 310: with election_min_ms = 300"),
         ("election_max_ms = 200", "raft.election_max_ms = 200: with election_min_ms = 300"),
         ("submit_timeout_ms = 400", "raft.submit_timeout_ms = 400: would expire before an election can finish"),
+        ("election_max_ms = 4000", "raise submit_timeout_ms to 4000 or more"),
         ("waiting_commands_max = 100", "raft.waiting_commands_max = 100: cannot fill one entry"),
     ],
 )
