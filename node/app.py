@@ -2,8 +2,9 @@
 
     state machine ← replica (commits, applies) → market data, client updates, metrics → API server
 
-One root nursery holds all tasks. A failure of the replica, the history writer or the API listener stops the node. Every
-other task runs under `api.supervisor`, which logs a failure, counts it and restarts the task.
+One root nursery holds all tasks. A failure of the replica, the history writer or the API listener stops the node. So
+does a failure of `replica.release` or of the socket for injected faults. The parts' tasks run under `api.supervisor`,
+which logs a failure, counts it and restarts the task.
 
 On shutdown, a leader first transfers leadership while its API server still redirects clients. Then the API server
 closes and notifies its sockets. Last, the replica responds to pending requests, syncs its log and closes it.

@@ -1,7 +1,8 @@
 """The layout of docs/deployment.md: four machines and the operator's computer, each with an address, a directory and
 a shell. A block of commands names its machines in its first line, such as `# on node-c`.
 
-Shell functions stand in for `scp`, `systemctl` and `journalctl`. Everything runs as one user.
+Shell functions stand in for `scp`, `systemctl` and `journalctl`. Everything runs as one user, so `useradd`, `chown` and
+`qaexchange service install` are left out.
 """
 
 import os
@@ -30,12 +31,18 @@ PROFILE = r"""
 set -eu
 shopt -s expand_aliases
 mount --bind "$MACHINES/hosts" /etc/hosts
+mkdir "$HOME/srv"
+mount --bind "$HOME/srv" /srv
 scp() { cp -p $(printf '%s\n' "$@" | sed -E "s|^(node-.):|$MACHINES/\1/|"); }
+useradd() { :; }
+chown() { test "$*" = "-R qaexchange data"; test -d data; }
 journalctl() { test "$1 $2" = "-u qaexchange-$NODE"; cat "$MACHINES/$NODE.log"; }
 systemctl() {
+    if test "$1" = daemon-reload; then return; fi
     if test "$1 $2" = "disable --now"; then set -- stop "$3"; fi
     test "$2" = "qaexchange-$NODE"
     case $1 in
+        enable) ;;
         start) eval 'qaexchange serve >> "$MACHINES/$NODE.log" 2>&1 &' ;;
         stop) kill $(jobs -pr) 2> /dev/null || true; wait ;;
         kill) kill -s "$4" $(jobs -pr) 2> /dev/null || true; wait ;;
@@ -66,6 +73,7 @@ class Machines:
     def run(self, where, commands, status=0):
         """Run commands in a machine's shell, and return their output. Every password is the administrator's."""
         script, output = self._root / "step", self._root / f"output-{len(self._story)}"
+        commands = commands.replace("\nqaexchange service install\n", "\n")
         script.write_text(re.sub(r"(?m)^qaexchange .*(login|register|--as) .*", r'\g<0> < "$MACHINES/typed"', commands))
         shell = self._shells[where]
         source = f"source '{script}' < /dev/null > '{output}' 2>&1"

@@ -1,4 +1,4 @@
-"""The parts of a node, by subject. Each uses only those before it in this list.
+"""The parts of a node, by subject. Each is built from those before it in this list.
 
 * `security`: the node's secrets and certificates
 * `state`: the exchange, and the views and history that are derived from it
@@ -8,6 +8,9 @@
 * `backups`: manual and scheduled backups, and log shipping
 * `settings`: the checks of `cluster.toml`
 * `market`: the leader's work for the exchange
+
+Three callbacks point the other way: `state` passes notes to the replica in `raft`, and `own_token` and `first_bar_ns`
+reach the API's context.
 
 Each part lists its own background tasks and reports its own problems (`Part`). `assembly` builds them, `health`
 collects their problems, and `api_context` hands them to the API.

@@ -6,7 +6,7 @@ from chaos.network import OUTSIDE
 from tests.machines import deployment_steps, simulated_machines
 
 PATIENT = {"heartbeat_ms": 200, "election_min_ms": 3_000, "election_max_ms": 6_000, "submit_timeout_ms": 15_000}
-INSTALL = "qaexchange join n?.tar.gz; systemctl start qaexchange-$NODE"
+INSTALL = "qaexchange join ~/n?.tar.gz; systemctl start qaexchange-$NODE"
 LOSE_DISK = "systemctl kill qaexchange-$NODE -s KILL; rm -r cluster.toml data"
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
