@@ -22,5 +22,11 @@ take() (
 ) > /dev/null 2>&1
 [ -x .venv/bin/promtool ] || take prometheus usr/bin/prometheus usr/bin/promtool || echo "could not take prometheus"
 [ -x .venv/bin/nginx ] || take nginx usr/sbin/nginx || echo "could not take nginx"
+# Debian has no Helm, so it comes from conda-forge.
+take_helm() {
+    micromamba create --yes --quiet --prefix "$PWD/.venv/helm" --override-channels --channel conda-forge kubernetes-helm \
+        && ln -sf ../helm/bin/helm .venv/bin/helm
+} > /dev/null 2>&1
+[ -x .venv/bin/helm ] || command -v helm > /dev/null || take_helm || echo "could not take helm, which needs micromamba"
 wait "$quickfix" && { [ -z "${CI:-}" ] || ! command -v g++ > /dev/null || export QAEXCHANGE_QUICKFIX=required; } \
     || echo "could not take QuickFIX"

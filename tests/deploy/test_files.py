@@ -109,9 +109,7 @@ def test_image_build_copies_everything_that_the_wheel_needs() -> None:
     assert [name for name in needed if name.partition("/")[0] not in there] == []
 
 
-@pytest.mark.parametrize(
-    "path", [ROOT / "deploy/Containerfile", *sorted((ROOT / "deploy").rglob("*.yaml"))], ids=lambda path: path.name
-)
+@pytest.mark.parametrize("path", [ROOT / "deploy/Containerfile", COMPOSE, KUBERNETES], ids=lambda path: path.name)
 def test_no_registry_is_named(path: Path) -> None:
     """Image names are unqualified, so that users can choose the registry."""
     images = re.findall(r"^(?:FROM |ARG BASE=|\s*image: )(\S+)", path.read_text("utf-8"), re.MULTILINE)

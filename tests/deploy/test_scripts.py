@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import signal
 import subprocess
@@ -40,6 +41,47 @@ def test_paused_container_leaves_its_volume_alone_and_a_missing_bundle_is_named(
     started = subprocess.run([DEPLOY / "start"], cwd=tmp_path, env=environ, capture_output=True, text=True)
     assert started.returncode == 1 and "qaexchange node bundle n3" in started.stderr
     assert not list(tmp_path.iterdir())
+
+
+def test_with_the_charts_variables_a_start_applies_the_bundle_and_an_empty_volume_waits(tmp_path, qaexchange):
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    (programs / "qaexchange").write_text(f'#!/bin/sh\n[ "$1" = serve ] && echo serves || exec {qaexchange} "$@"\n')
+    (programs / "qaexchange").chmod(0o755)
+    environ = {
+        "PATH": f"{programs}:{os.environ['PATH']}",
+        "HOSTNAME": "qaexchange-0",
+        "QAEXCHANGE_REPLACE": "yes",
+        "QAEXCHANGE_FORMING": str(tmp_path / "forming"),
+    }
+
+    def run(directory, *command, bundles="ours"):
+        (tmp_path / directory).mkdir(exist_ok=True)
+        own = environ | {"QAEXCHANGE_BUNDLES": str(tmp_path / bundles / "bundles")}
+        done = subprocess.run(command, cwd=tmp_path / directory, env=own, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+        return done.stdout + done.stderr
+
+    def is_joining(volume):
+        return json.loads((tmp_path / volume / "data/n1/identity.json").read_bytes())["joining"]
+
+    api, raft = free_ports(2)
+    for cluster in ("ours", "other"):
+        run(cluster, qaexchange, "init", "--hosts", f"127.0.0.1:{api}:{raft}", "--id", cluster)
+    (tmp_path / "forming").touch()
+    run("first", DEPLOY / "start")
+    (tmp_path / "forming").unlink()
+    run("emptied", DEPLOY / "start")
+
+    ours = tmp_path / "ours/cluster.toml"
+    ours.write_text(ours.read_text().replace("token_hours = 24", "token_hours = 12"))
+    run("ours", qaexchange, "node", "bundle", "n1")
+    assert "serves" in run("first", DEPLOY / "start")
+    said = run("first", DEPLOY / "start", bundles="other")
+    assert "starts with its old files" in said and "serves" in said
+    assert (tmp_path / "first/cluster.toml").read_text() == ours.read_text()
+    assert (is_joining("first"), is_joining("emptied")) == (False, True)
+    assert not list(tmp_path.glob("*/.bundle*"))
 
 
 def first_and_second_start(tmp_path: Path, *programs: Path, more: Mapping[str, str] | None = None) -> None:

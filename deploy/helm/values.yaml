@@ -1,0 +1,71 @@
+# The chart's values. docs/kubernetes.md explains how to use them.
+
+image:
+  repository: ""  # Required: the image built from deploy/Containerfile, in your registry.
+  tag: latest  # Give each build a tag of its own, because only a changed value replaces the pods.
+  pullPolicy: ""  # Empty: Kubernetes' default.
+  pullSecrets: []  # Such as [{name: registry}].
+
+# 3 or 5. It cannot be changed later.
+nodes: 3
+
+# Overrides of cluster.toml (docs/configuration.md), except `cluster` and `nodes`. For example:
+#   config:
+#     api: {open_registration: false}
+config: {}
+
+# Any change of this value restarts the nodes one at a time, with new certificates.
+restart: ""
+
+# Start new pods without their nodes, so that you can work on the volumes.
+paused: false
+
+# How long an upgrade waits for its checks, and then for each pod. Raise `helm --timeout` with it.
+waitSeconds: 240
+
+resources:
+  requests: {cpu: "2", memory: 2Gi}
+  limits: {cpu: "2", memory: 8Gi}
+
+# Each node's volume. Kubernetes does not let an upgrade change these values.
+storage:
+  size: 50Gi
+  className: ""  # Empty: the default class.
+
+# No two nodes run where this label of the machines is the same, such as topology.kubernetes.io/zone.
+# Empty: nodes may share a machine, which suits only a trial.
+spreadBy: kubernetes.io/hostname
+nodeAffinity: {}
+nodeSelector: {}  # This and the next two also apply to the Jobs.
+tolerations: []
+priorityClassName: ""
+topologySpreadConstraints: []
+podAnnotations: {}
+
+# The Service NAME-api, for clients.
+service:
+  type: ClusterIP
+  port: 8101
+  annotations: {}
+  publicNames: []  # Further host names and IP addresses for the certificates, such as a load balancer's.
+clusterDomain: cluster.local
+
+s3:
+  existingSecret: ""  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, for `config.backup`.
+
+extraEnv: []  # Further variables of the nodes, such as QAEXCHANGE_MAIL_PASSWORD.
+
+# Objects for the Prometheus Operator. Its selectors may need the labels.
+serviceMonitor:
+  enabled: false
+  labels: {}
+prometheusRule:
+  enabled: false
+  labels: {}
+  docsUrl: ""  # The address of your copy of docs/, for the runbook link in each alert.
+
+jobs:
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 512Mi}
+  podAnnotations: {}

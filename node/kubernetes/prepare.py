@@ -1,0 +1,100 @@
+"""The Job before an install, an upgrade or a rollback: checks the settings, and writes the nodes' bundles.
+
+It stores nothing until every check has passed, and it stops no pod.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from pathlib import Path
+from typing import Final
+
+from node.config.loader import ClusterConfig
+from node.errors import SecretsError
+from node.install import bundle, join
+from node.kubernetes import settings
+from node.kubernetes.client import Kubernetes
+from node.kubernetes.release import Release
+from node.security import certificates, private_files, sealing, secrets
+
+log = logging.getLogger(__name__)
+
+NODES_MAX: Final = 5
+SHARED: Final = ("jwt.json", "admin.json", sealing.NAME)
+AUTHORITY: Final = ("ca.pem", "ca.key")
+CHECKSUM: Final = "checksum"  # of everything that the stored bundles were made from
+
+
+def run(kubernetes: Kubernetes, release: Release, scratch: Path) -> None:
+    """Raises OperatorError. `scratch` is an empty private directory."""
+    keys = kubernetes.read_secret(release.keys)
+    is_new = keys is None
+    if keys is None:
+        _check_no_volumes(kubernetes, release)
+        base = settings.first_file(release)
+        config = settings.write(scratch / bundle.CONFIG, base, release)
+        keys = {bundle.CONFIG: base.encode(), **_new_keys(config)}
+    else:
+        _check_complete(keys, release)
+        config = settings.write(scratch / bundle.CONFIG, keys[bundle.CONFIG].decode("utf-8-sig"), release)
+        private_files.make_directory(config.secrets_dir, {name: keys[name] for name in SHARED if name in keys})
+        private_files.make_directory(config.tls_dir, {name: keys[name] for name in AUTHORITY})
+
+    checksum = _checksum(config, keys, release)
+    bundles = kubernetes.read_secret(release.bundles) or {}
+    if bundles.get(CHECKSUM) != checksum:
+        bundles = {CHECKSUM: checksum, **_new_bundles(config)}
+
+    if is_new:
+        # This comes first: a repeated Job that finds the keys never lets a cluster form.
+        kubernetes.write_config_map(release.forming, {"cluster": config.id})
+        kubernetes.write_secret(release.keys, keys)
+        log.info("Created the CA and the keys of a new exchange, in the Secret %s.", release.keys)
+    kubernetes.write_secret(release.bundles, bundles)
+    public = {bundle.CONFIG: config.path.read_text("utf-8"), "ca.pem": keys["ca.pem"].decode()}
+    for node in release.pods:
+        public[f"{node}.pem"] = bundles[f"{node}.pem"].decode()
+    kubernetes.write_config_map(release.public, public)
+    log.info("The settings of cluster %r are valid.", config.id)
+
+
+def _check_no_volumes(kubernetes: Kubernetes, release: Release) -> None:
+    for number in range(NODES_MAX):
+        claim = f"data-{release.name}-{number}"
+        if kubernetes.get("persistentvolumeclaims", claim) is not None:
+            raise SecretsError(
+                f"the volume {claim} exists, but the Secret {release.keys} does not, and new keys would not fit its "
+                "data. Create the Secret from your copy; see docs/kubernetes.md#move-from-the-plain-manifest"
+            )
+
+
+def _check_complete(keys: dict[str, bytes], release: Release) -> None:
+    needed = {bundle.CONFIG, *SHARED, *AUTHORITY} - {sealing.NAME}  # clusters from earlier releases lack that one
+    if missing := sorted(needed - keys.keys()):
+        raise SecretsError(f"the Secret {release.keys} lacks {', '.join(missing)}; see docs/kubernetes.md#restore")
+
+
+def _new_keys(config: ClusterConfig) -> dict[str, bytes]:
+    password = secrets.initialise(config, shared_key=False)
+    certificates.initialise(config)
+    paths = [*(config.secrets_dir / name for name in SHARED), *(config.tls_dir / name for name in AUTHORITY)]
+    return {"password": password.encode(), **{path.name: path.read_bytes() for path in paths}}
+
+
+def _checksum(config: ClusterConfig, keys: dict[str, bytes], release: Release) -> bytes:
+    parts = [config.path.read_bytes(), release.restart, *(keys.get(name) for name in (*SHARED, *AUTHORITY))]
+    return hashlib.sha256(repr(parts).encode()).hexdigest().encode()
+
+
+def _new_bundles(config: ClusterConfig) -> dict[str, bytes]:
+    """Return each node's bundle, and the new certificate in it. `roll` recognises the bundle by that certificate."""
+    files = {}
+    for node in config.nodes:
+        certificates.issue(config, node.name)
+        path = bundle.write(config, node.name)
+        if problem := join.secrets_problem(bundle.read(path), config):
+            raise SecretsError(problem)
+        files[path.name] = path.read_bytes()
+        files[f"{node.name}.pem"] = (config.tls_dir / f"{node.name}.pem").read_bytes()
+    return files

@@ -1,0 +1,153 @@
+"""Lints and renders the Helm chart, and loads the settings that it passes to its Jobs. No cluster is needed."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+
+import pytest
+import yaml
+
+from node.kubernetes import release, settings
+from tests.deploy.kubernetes import PAGE
+
+pytestmark = pytest.mark.integration
+
+ROOT = Path(__file__).parents[2]
+CHART = ROOT / "deploy/helm"
+HELM = shutil.which("helm", path=os.pathsep.join([str(Path(sys.executable).parent), *os.get_exec_path()]))
+EVERYTHING = """
+image: {tag: 20270104, pullPolicy: Never, pullSecrets: [{name: registry}]}
+nodes: 5
+restart: 1799098000
+storage: {size: 1Ti, className: fast}
+spreadBy: topology.kubernetes.io/zone
+nodeAffinity:
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - {weight: 1, preference: {matchExpressions: [{key: disk, operator: Exists}]}}
+nodeSelector: {pool: trading}
+tolerations: [{key: trading, operator: Exists}]
+priorityClassName: high
+topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: ScheduleAnyway}]
+podAnnotations: {team: "yes"}
+service: {type: LoadBalancer, port: 443, annotations: {internal: "true"}, publicNames: [exchange.example.com]}
+s3: {existingSecret: bucket}
+extraEnv: [{name: QAEXCHANGE_MAIL_PASSWORD, valueFrom: {secretKeyRef: {name: mail, key: password}}}]
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+prometheusRule: {enabled: true, labels: {release: prometheus}}
+jobs: {podAnnotations: {sidecar: "false"}}
+config:
+  raft: {install_bytes_max: 68719476737, snapshot_entries: 1000000}
+  market: {holidays: [2028-01-03]}
+  accounts: {banks: [{id: one, name: '工商 "$(HOME)" $$ {{ x }} <&>'}]}
+  contracts: [{exchange: SHFE, product: rb, pre_settlement: 3000, open_rate: 0.0000001}]
+"""
+
+
+def helm(*words, values=""):
+    if HELM is None:
+        pytest.skip("helm is not installed")
+    command = [HELM, *words, CHART, "--values", "-", "--set", "image.repository=registry.invalid/qaexchange"]
+    environ = os.environ | {"KUBECONFIG": os.devnull}
+    return subprocess.run(command, input=values, env=environ, capture_output=True, text=True)
+
+
+def render(values="", name="qaexchange"):
+    """Return the objects by kind and name, such as "Job qaexchange-roll"."""
+    done = helm("template", name, "--namespace", "trading", values=values)
+    assert done.returncode == 0, done.stderr
+    return {f"{one['kind']} {one['metadata']['name']}": one for one in yaml.safe_load_all(done.stdout) if one}
+
+
+def loaded(objects, tmp_path, name="qaexchange"):
+    annotations = objects[f"Job {name}-prepare"]["spec"]["template"]["metadata"]["annotations"]
+    described = release.decode(annotations["qaexchange/release"])
+    return settings.write(tmp_path / "cluster.toml", settings.first_file(described), described)
+
+
+@pytest.mark.parametrize("values", ["", EVERYTHING, "{paused: true, spreadBy: '', config: null}"], ids=range(3))
+def test_chart_passes_the_linter_and_the_schemas_and_always_renders_the_same(values):
+    validator = pytest.importorskip("kubernetes_validate", reason="kubernetes-validate is not installed")
+    linted = helm("lint", "--strict", values=values)
+    assert linted.returncode == 0, linted.stdout
+    objects = render(values)
+    assert objects == render(values)
+    assert ("Job qaexchange-roll" in objects) == ("paused" not in values)
+    for one in objects.values():
+        assert one["metadata"]["namespace"] == "trading"
+        if not one["apiVersion"].startswith("monitoring."):
+            validator.validate(one, validator.latest_version(), strict=True)
+
+
+def test_settings_arrive_unchanged(tmp_path):
+    objects = render(EVERYTHING, "desk")
+    config = loaded(objects, tmp_path, "desk")
+    assert [node.api_url for node in config.nodes] == [f"https://desk-{number}.desk:8101" for number in range(5)]
+    assert {"desk-api.trading.svc.cluster.local", "exchange.example.com"} <= set(config.tls.names)
+    assert (config.raft.install_bytes_max, config.raft.snapshot_entries) == (68719476737, 1000000)
+    assert list(config.market.holidays) == [date(2028, 1, 3)]
+    assert config.accounts.banks[0].name == '工商 "$(HOME)" $$ {{ x }} <&>'
+    assert f"open_rate = {Decimal('1e-7'):f}\n" in config.path.read_text("utf-8")
+    (container,) = objects["StatefulSet desk"]["spec"]["template"]["spec"]["containers"]
+    assert container["image"] == "registry.invalid/qaexchange:20270104"
+
+
+def test_the_manuals_values_are_valid(tmp_path):
+    for values in re.findall(r"(?ms)^```yaml\n(.*?)^```$", PAGE):
+        assert loaded(render(values), tmp_path).tls.clients == "tls"
+
+
+@pytest.mark.parametrize(
+    ("values", "named"),
+    [("nodes: 4", "nodes"), ("replicas: 5", "replicas"), ("storage: {size: large}", "size"), ("paused: 1", "paused")],
+)
+def test_schema_rejects_a_wrong_value(values, named):
+    done = helm("template", "qaexchange", values=values)
+    assert done.returncode == 1 and named in done.stderr
+
+
+def test_only_the_nodes_own_values_replace_their_pods():
+    def template(values):
+        return render(values)["StatefulSet qaexchange"]["spec"]["template"]
+
+    default = template("")
+    assert template("{waitSeconds: 99, service: {type: NodePort}}") == default
+    for values in ("restart: now", "config: {log: {level: DEBUG}}", "service: {publicNames: [a.example.com]}"):
+        assert template(values) != default
+
+
+def test_nodes_are_protected_as_in_the_plain_manifest():
+    _, _, budget, plain = yaml.safe_load_all((ROOT / "deploy/kubernetes/qaexchange.yaml").read_text("utf-8"))
+    objects = render()
+    nodes = objects["StatefulSet qaexchange"]
+    for key in ("podManagementPolicy", "updateStrategy", "volumeClaimTemplates"):
+        assert nodes["spec"][key] == plain["spec"][key]
+    pod, plain_pod = (one["spec"]["template"]["spec"] for one in (nodes, plain))
+    for key in ("securityContext", "terminationGracePeriodSeconds", "automountServiceAccountToken"):
+        assert pod[key] == plain_pod[key]
+    for key in ("securityContext", "resources", "lifecycle", "startupProbe", "livenessProbe", "readinessProbe"):
+        assert pod["containers"][0][key] == plain_pod["containers"][0][key]
+    assert objects["PodDisruptionBudget qaexchange"]["spec"] == budget["spec"] | {"selector": nodes["spec"]["selector"]}
+    assert "qaexchange-keys" not in str(nodes)
+
+
+def test_jobs_have_rights_only_to_named_objects_and_get_no_traffic():
+    objects = render()
+    assert not [name for name in objects if name.startswith("Cluster")]
+    selector = objects["Service qaexchange-api"]["spec"]["selector"]
+    for job in ("prepare", "roll"):
+        assert all(rule["resourceNames"] for rule in objects[f"Role qaexchange-{job}"]["rules"])
+        assert (
+            not selector.items() <= objects[f"Job qaexchange-{job}"]["spec"]["template"]["metadata"]["labels"].items()
+        )
+    assert "secrets" not in str(objects["Role qaexchange-roll"])
+
+
+def test_the_chart_has_the_shipped_rules():
+    shipped = (ROOT / "monitoring/rules.yml").read_text("utf-8")
+    assert (CHART / "rules.yml").read_text("utf-8") == shipped, "copy monitoring/rules.yml into deploy/helm"
+    assert render(EVERYTHING)["PrometheusRule qaexchange"]["spec"] == yaml.safe_load(shipped)

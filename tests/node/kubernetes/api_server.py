@@ -1,0 +1,34 @@
+"""A stand-in for the Kubernetes API that keeps objects in a dictionary."""
+
+import base64
+import json
+
+import httpx
+
+from node.kubernetes.client import Kubernetes
+from node.kubernetes.release import Release
+
+
+def release(**changes):
+    values = {"name": "ours", "nodes": 3, "public_names": ["ours-api"], "config": {}, "restart": "", "wait_seconds": 60}
+    return Release(**values | changes)
+
+
+class ApiServer:
+    def __init__(self):
+        self.objects = {}  # by paths such as "secrets/ours-keys"
+        self.writes_left = float("inf")
+        http = httpx.Client(base_url="https://kubernetes.invalid", transport=httpx.MockTransport(self._answer))
+        self.client = Kubernetes(http, "trading")
+
+    def _answer(self, request):
+        path = request.url.path.removeprefix("/api/v1/namespaces/trading/")
+        if request.method == "PATCH":
+            self.writes_left -= 1
+            if self.writes_left < 0:
+                return httpx.Response(503)
+            self.objects[path] = json.loads(request.content)
+        return httpx.Response(200, json=self.objects[path]) if path in self.objects else httpx.Response(404)
+
+    def secret(self, name):
+        return {key: base64.b64decode(value) for key, value in self.objects[f"secrets/{name}"]["data"].items()}
