@@ -357,6 +357,8 @@ def _announce_address(console: Console, config: ClusterConfig, port: int) -> str
     _explain_port(console, "the exchange", port_of(config), port)
     if missing := built_pages.warning():
         say(console, f"Warning: {missing}")
+    elif outdated := built_pages.outdated_warning():
+        say(console, f"Warning: {outdated}")
     if config.classroom:
         return _announce_classroom(console, port)
     address = f"http://{LOOPBACK}:{port}"

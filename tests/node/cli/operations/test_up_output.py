@@ -82,6 +82,32 @@ def test_missing_pages_are_explained_and_not_advertised(tmp_path, monkeypatch, c
     assert _has_guest_button(config)
 
 
+def test_pages_that_are_older_than_their_source_get_a_warning(tmp_path, monkeypatch, capsys):
+    def is_warned():
+        _announce_address(Console(), config, port_of(config))
+        OUTPUT.flush()
+        return "older than their source" in capsys.readouterr().out
+
+    config = LocalCluster.temporary(tmp_path, nodes=1).config
+    web = tmp_path / "api" / "web"
+    source = web / "src" / "main.tsx"
+    source.parent.mkdir(parents=True)
+    source.write_text("old")
+    (web / "dist").mkdir()
+    (web / "dist" / "index.html").touch()
+    monkeypatch.setattr(built_pages, "DIST", web / "dist")
+    assert not is_warned()  # built by hand
+    (web / "dist" / "made-of").write_text(built_pages.source_hash(web))
+    source.touch()
+    assert not is_warned()
+    source.write_text("new")
+    assert is_warned()
+    assert _has_guest_button(config)
+    source.unlink()
+    source.parent.rmdir()
+    assert not is_warned()  # a wheel
+
+
 def test_the_screen_lists_the_last_three_elections():
     elections = RecentElections()
     for second, (leader, term) in enumerate([("n1", 1), ("n2", 2), ("n2", 2), ("n1", 1), ("n3", 4), ("n3", 5)]):
