@@ -31,6 +31,19 @@ def staff(market, role):
     return market.login(name)
 
 
+def test_risk_shows_six_debtors_on_one_page(open_page, market):
+    admin = market.admin()
+    accounts = [market.trader(100)[2] for _ in range(6)]
+    for account in accounts:
+        call(admin, "POST", "/admin/corrections/cash", account_id=account, amount=-300, reason="a loss")
+    try:
+        page = open_page("admin/risk", admin)
+        expect(panel(page, "Accounts in debt").locator("tbody tr")).to_have_count(6)
+    finally:  # other tests share the market
+        for account in accounts:
+            call(admin, "POST", "/admin/corrections/cash", account_id=account, amount=300, reason="a refund")
+
+
 def test_debtors_come_first_and_covering_a_debt_asks(open_page, market):
     admin = market.admin()
     call(admin, "PUT", "/admin/risk/fund", amount=10_000)

@@ -12,7 +12,7 @@ import { nameOf, personColumn } from './People'
 import { RecordForm } from './RecordForm'
 
 const PATH = '/admin/risk/fund'
-const DEBTORS_PER_PAGE = 5
+const DEBTORS_PER_PAGE = 12
 
 type Debtor = FundPage['debtors'][number]
 
