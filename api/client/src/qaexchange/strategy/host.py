@@ -38,6 +38,7 @@ class Request(msgspec.Struct):
     price: Decimal | None = None
     volume: int | None = None
     plain: bool = False  # the strategy gave the new order no further terms
+    may_shrink: bool = False  # it is one of the orders of a stop, target or roll, which sends the other lots later
 
 
 class Change(msgspec.Struct):

@@ -52,6 +52,7 @@ from qaexchange.strategy.stop_keeper import StopKeeper
 from qaexchange.strategy.stop_owner import StopOwner, lots_by_side
 from qaexchange.strategy.stops import has_reached
 from qaexchange.strategy.synced_files import SyncedFiles
+from qaexchange.strategy.terms import CurrentTerms
 from qaexchange.strategy.trader import Trader, checked_period
 
 T = TypeVar("T")
@@ -185,6 +186,7 @@ class Live:
             raise StrategyError("name a contract with --trade, or in the strategy's `instruments`")
         contracts = {name: _named_contract(name, self._ask(client.instrument, name)) for name in names}
         self._trader = Trader(strategy, self, contracts, roll=roll)
+        self._terms = CurrentTerms(self._trader)
         months = [name for name, watch in self._trader.watches.items() if watch.named]
         self.marks = Marks(kind.__name__, parameters or {}, [*months, *self._trader.products], name)
         self._is_template = not issubclass(kind, Strategy)
@@ -373,7 +375,10 @@ class Live:
         if marks.takes_over_unnamed:
             marks.inherited_ids.update(order_ids)
             if order_ids or not saved.is_empty:
-                self._trader.log(f"{marks.name} takes over the unnamed run with the same parameters")
+                self._trader.log(
+                    f"{marks.name} takes over the unnamed run with the same parameters, "
+                    "as far as what that run saved still fits the account"
+                )
         if self._file.unnamed_is_running:
             self._trader.log(
                 "warning: the same strategy is running without a name, and keeps its lots and stops. "
@@ -423,6 +428,7 @@ class Live:
         self._now_ns = max([self._now_ns, *(tick.time_ns for tick in ticks)])
         if account_changed:
             self._refresh()
+        self._terms.renew_if_due(self._followed)
         if self._roll():
             ticks = [self._tick(name) for name in self._followed()]
         fresh = {}
@@ -571,11 +577,15 @@ class Live:
             self.stops.save()  # a request may wait for a long time
             request = self._requests.popleft()
             order = request.order
+            self._terms.fit(request)
             try:
                 self._request(request)
             except (errors.Rejected, errors.BadRequest, errors.NotFound) as error:
                 if error.code == errors.ACCOUNT_CLOSED:  # a contest's new round does that
                     raise StrategyError(f"{error.message}; start again in another account") from None
+                if self._terms.renew_after(error, request):
+                    self._requests.appendleft(request)
+                    continue
                 if error.code not in (errors.ORDER_NOT_CANCELLABLE, errors.ORDER_NOT_MODIFIABLE):
                     self._trader.log(f"rejected: {error.message}")
                 if request.new is not None:
@@ -588,11 +598,8 @@ class Live:
         self.stops.save()
 
     def _request(self, request: Request) -> None:
-        (order, new, price, volume, _), client, account_id = (
-            msgspec.structs.astuple(request),
-            self._client,
-            self.account_id,
-        )
+        order, new, price, volume, *_ = msgspec.structs.astuple(request)
+        client, account_id = self._client, self.account_id
         if new is not None:
             key = self.marks.next_id(for_target=order is self._trader.watches[order.instrument_id].order)
             new = msgspec.structs.replace(new, account_id=account_id, client_order_id=key)

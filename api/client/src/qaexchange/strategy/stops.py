@@ -70,7 +70,7 @@ class Stops:
                 return
             offset, volume = parts[0]
         watch.target = None  # it would undo the stop's trade
-        self.sent[trader.submit(name, direction, offset, volume, None, {})] = stop
+        self.sent[trader.submit(name, direction, offset, volume, None, {}, may_shrink=True)] = stop
 
     def _skip_opening(self, watch: Watch, stop: Order) -> None:
         """Count the lots that a roll has closed as the stop's, so that the new month does not open them."""

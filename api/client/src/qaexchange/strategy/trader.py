@@ -474,7 +474,15 @@ class Trader:
         return f"{time_of(self.host.now_ns()):%Y-%m-%d %H:%M:%S.%f}"[:-3]
 
     def submit(
-        self, name: str, direction: Direction, offset: Offset, volume: int, price: float | None, terms: dict[str, Any]
+        self,
+        name: str,
+        direction: Direction,
+        offset: Offset,
+        volume: int,
+        price: float | None,
+        terms: dict[str, Any],
+        *,
+        may_shrink: bool = False,
     ) -> Order:
         plain = not terms or terms is _IOC
         if not plain and (unknown := terms.keys() - TERMS):
@@ -493,7 +501,7 @@ class Trader:
         if not plain or direction not in _DIRECTIONS or offset not in _OFFSETS:
             new = _with_terms(new, terms)
         order = Order(name, direction, offset, volume, price)
-        self._send(Request(order, new, None, None, plain))
+        self._send(Request(order, new, None, None, plain, may_shrink))
         self._alive[order] = False
         return order
 
@@ -577,7 +585,7 @@ class Trader:
         opens = watch.target is None and (move := self._moves.get(watch)) and watch is move.new
         if not opens and (closing := self.closing(name, direction, volume)):
             offset, volume = closing[0]
-        watch.order = self.submit(name, direction, offset, volume, price, _IOC)
+        watch.order = self.submit(name, direction, offset, volume, price, _IOC, may_shrink=True)
 
     def closing(self, name: str, direction: Direction, volume: int) -> list[tuple[Offset, int]]:
         """Return the offsets and lots of orders that close up to `volume` lots that no other order closes, oldest

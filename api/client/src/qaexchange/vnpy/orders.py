@@ -107,10 +107,11 @@ class Orders:
     def _submit(self, sent: SentOrder, parts: list[offsets.Part], price: float | None) -> None:
         contract = self._leg.watch.contract
         side = DIRECTIONS[sent.direction]
+        may_shrink = sent.remainder is not None
         for offset, lots in parts:
-            if sent.remainder:
+            if may_shrink:
                 lots = min(lots, contract.market_volume_max or contract.volume_max)
-            part = self._trader.submit(contract.instrument_id, side, offset, lots, price, {})
+            part = self._trader.submit(contract.instrument_id, side, offset, lots, price, {}, may_shrink=may_shrink)
             sent.parts.append(part)
             self._owners[part] = sent
 
