@@ -69,6 +69,7 @@ def test_a_start_warns_of_an_idle_run_until_its_lots_are_closed(capsys):
     market.run(placing(), parameters=EDITED)
     printed = capsys.readouterr().out
     assert f"warning: an idle run of this class has left 2 long in {NAME} (stops: SELL 2 {NAME} at 90)" in printed
+    assert f"This run counts 2 long in {NAME} as its own position, but gets none of that run's stops" in printed
     assert "start it with --set risk=1." in printed
     market.sell(7)
     market.buy(1)

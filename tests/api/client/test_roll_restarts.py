@@ -197,7 +197,10 @@ def test_lots_in_a_third_month_are_no_part_of_a_roll(capsys):
     market.run(Holder, TwoMonths.settle, 100)
     left = market.net()
     market.run(Holder, 100)
-    assert f"is {left} instead of 3" in capsys.readouterr().out
+    printed = capsys.readouterr().out
+    assert f"is {left} instead of 3" in printed
+    assert "that roll or a later trade" in printed
+    assert "at 90; it closes at most the lots that are held" in printed
 
 
 @pytest.mark.parametrize(

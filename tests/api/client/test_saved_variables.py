@@ -241,3 +241,18 @@ def test_a_failed_sync_warns_once(trailing, monkeypatch, capsys):
     monkeypatch.setattr(os, "fsync", failing(OSError(errno.EIO, "Input/output error")))
     Market().run(trailing, 120, 130)
     assert capsys.readouterr().out.count("warning: cannot sync") == 1
+
+
+def test_ignored_variables_get_a_warning_with_the_cause(trailing, tmp_path, capsys):
+    market = Market()
+    market.run(trailing, 120)
+    market.sell(1)
+    market.run(trailing)
+    printed = capsys.readouterr().out
+    assert "warning: ignoring" in printed
+    assert f"because its saved pos is 2 in {NAME}, but the account holds 1 of those lots" in printed
+
+    for path in tmp_path.glob("*.json"):
+        path.write_text(json.dumps(json.loads(path.read_text()) | {"time_ns": 86_400 * 10**9}))
+    market.run(trailing)
+    assert "because it was saved at 1970-01-02 08:00:00, which is after the market's time" in capsys.readouterr().out

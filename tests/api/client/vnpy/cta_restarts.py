@@ -205,3 +205,27 @@ def test_a_kill_keeps_the_variables_of_the_start_and_of_the_last_callback():
     assert run(market, Market.kill, first=lambda template: setattr(template, "highest", 120), **members) == [2]
     run(market, first=lambda template: seen.append(template.highest), **members)
     assert seen == [120]
+
+
+def test_the_warning_about_an_idle_run_says_whether_pos_includes_its_lots(capsys):
+    market = Market()
+    run(market, first=guard, name="idle")
+    capsys.readouterr()
+    assert run(market) == [2]
+    printed = capsys.readouterr().out
+    assert "This run counts 2 long in SHFE.ru2105 as its own position" in printed
+    assert "does not take it over" not in printed
+    market.buy(2)  # now the account has enough for both
+    assert run(market) == [2]
+    assert "This run does not take it over" in capsys.readouterr().out
+
+
+def test_a_name_does_not_promise_to_take_over_variables_that_no_longer_fit(capsys):
+    market = Market()
+    run(market, first=guard)
+    market.sell(2)
+    assert run(market, name="fresh") == [0]
+    printed = capsys.readouterr().out
+    assert "with the same parameters, as far as what that run saved still fits the account" in printed
+    assert "warning: ignoring" in printed
+    assert "its saved pos is 2 in SHFE.ru2105, but the account holds 0 of those lots" in printed

@@ -12,6 +12,7 @@ from vnpy.trader.constant import Direction, Offset
 from vnpy_ctastrategy import CtaTemplate
 from vnpy_portfoliostrategy import StrategyTemplate
 
+from tests.api.client.test_current_terms import Limited, no_timers  # noqa: F401 (a fixture)
 from tests.api.client.test_roll_restarts import CLOSED, NEW, OLD, WHOLE_ROLL, TwoMonths, interrupted_rolls
 from tests.api.client.vnpy.cta_restarts import own_variables  # noqa: F401 (a fixture)
 
@@ -187,3 +188,38 @@ def test_the_files_of_0_18_0_leave_no_lots_behind(tmp_path):
         assert market.restored[1] == 101 or not is_known
         run(*[90] * 4)
         assert not +market.held
+
+
+@pytest.mark.usefixtures("no_timers")
+@pytest.mark.parametrize("rolls", [False, True])
+@pytest.mark.parametrize("seed", range(8))
+def test_a_templates_roll_and_stop_follow_lowered_lot_limits(seed, rolls):
+    class Holder(CtaTemplate):
+        def on_init(self):
+            pass
+
+        def on_tick(self, tick):
+            if tick.last_price == 105:
+                self.buy(105, 9)
+                self.sell(90, 9, stop=True)
+
+    def lower(_):
+        market.lower_limits(dice)
+
+    dice = random.Random(seed)
+    market = Limited()
+    held = []
+    roll = [Limited.roll, 100, 100] if rolls else []
+    market.run(Holder, 105, 100, lower, *roll, lambda _: held.append(market.net(market.main)), lower, *[90] * 10)
+    assert (held, +market.held) == ([9], {})
+
+
+def test_a_manual_close_is_not_blamed_on_the_roll(capsys):
+    market, run = begin()
+    market.trade(OLD, "SELL", "CLOSE", 3)
+    market.settle()
+    run(100)
+    printed = capsys.readouterr().out
+    assert "is 2 instead of 5, because lots were closed outside this run" in printed
+    assert "its roll" not in printed
+    assert "at 90; it closes at most the lots that are held" in printed

@@ -1,6 +1,6 @@
 """The warning about an idle run whose lots are still held.
 
-A start cannot tell an edit of that run from its sibling, so it takes nothing over, and says how to resume it.
+A start cannot tell an edit of that run from its sibling, so it does not resume it, but says how to.
 """
 
 from __future__ import annotations
@@ -25,13 +25,17 @@ def saved_lots(saved: Saved) -> Counter[Side]:
     return lots
 
 
-def warning(path: Path, saved: Saved, held: Mapping[Side, int], marks: Marks) -> str:
-    """Describe an idle run to the run that has `marks`."""
+def warning(path: Path, saved: Saved, held: Mapping[Side, int], shared: Mapping[Side, int], marks: Marks) -> str:
+    """Describe an idle run to the run that has `marks`, whose own position includes the `shared` lots of it."""
     positions = [describe_lots(side, lots) for side, lots in held.items()]
     stops = [describe(stop) for stop in saved.stops if side_of(stop) in held]
+    effect = "This run does not take it over"
+    if shared:
+        counted = ", ".join(describe_lots(side, lots) for side, lots in shared.items())
+        effect = f"This run counts {counted} as its own position, but gets none of that run's stops or variables"
     return (
         f"warning: an idle run of this class has left {', '.join(positions)} (stops: {', '.join(stops) or 'none'}). "
-        f"This run does not take it over, and no stop of an idle run triggers. {_remedy(saved, marks)}. "
+        f"{effect}. No stop of an idle run triggers. {_remedy(saved, marks)}. "
         f"If you have closed those lots, or manage them by hand, delete {path}"
     )
 

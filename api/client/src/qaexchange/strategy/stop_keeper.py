@@ -149,12 +149,14 @@ class StopKeeper:
                 before, after = product.prices_at(len(product.rolls) - 1)
                 stop.price = round(saved.price + after - before, 4)
                 stop.instrument_id = product.main.contract.instrument_id
-        if not self._trimmer.needed_lots(side_of(stop)):
+        needed = self._trimmer.needed_lots(side_of(stop))
+        if not needed:
             self._trimmer.log_drop(stop, "the position is flat")
             return
         self._owner.add(stop, saved)
         self._trimmer.restored.append(stop)
-        trader.log(f"restored the stop {describe(stop)}")
+        limit = "; it closes at most the lots that are held" if stop.volume > needed else ""
+        trader.log(f"restored the stop {describe(stop)}{limit}")
 
     def _warn_of_missed(self, trades: Sequence[models.Trade]) -> None:
         """Name the lots that were opened after the last save, because many strategies place their stops at a fill."""
@@ -173,8 +175,8 @@ class StopKeeper:
             held = sum(self._lots[month, "SELL"] - self._lots[month, "BUY"] for month in self._main_months(product))
             if held != expected:
                 self._trader.log(
-                    f"warning: the position in {product} is {held} instead of {expected}, because the last run ended "
-                    "before its roll had finished. Closed lots stay closed"
+                    f"warning: the position in {product} is {held} instead of {expected}. The last run ended during a "
+                    "roll, so the cause is that roll or a later trade, such as a manual close. Closed lots stay closed"
                 )
 
     def _warn_of_idle_runs(self) -> None:
@@ -185,7 +187,15 @@ class StopKeeper:
             for side in self._emptied_sides(self._host.reader.trades_after(saved.bookmark, complete=False)):
                 del held[side]
             if held:
-                self._trader.log(idle_runs.warning(path, saved, held, self._host.marks))
+                self._trader.log(idle_runs.warning(path, saved, held, self._shared_lots(held), self._host.marks))
+
+    def _shared_lots(self, idle_lots: Mapping[Side, int]) -> Counter[Side]:
+        """Return those of an idle run's lots that this run counts in its own position too."""
+        shared = Counter[Side]()
+        for side, lots in idle_lots.items():
+            total = self._lots[side]
+            shared[side] = self._owner.counted_lots(side, total) + lots - total
+        return +shared
 
     # Following the position
 

@@ -80,6 +80,11 @@ class StopOwner:
         """Return the strategy's share of the lots that the account holds."""
         return held
 
+    def counted_lots(self, side: Side, held: int) -> int:
+        """Return the account's lots that the strategy's position includes. The month may be one that it ignores."""
+        month, _ = side
+        return held if month in self._trader.watches else 0
+
     def lots_by_month(self) -> dict[str, int]:
         """Return the strategy's own positions. Only a template counts them."""
         return {}

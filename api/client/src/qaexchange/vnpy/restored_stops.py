@@ -65,6 +65,10 @@ class TemplateStops(StopOwner):
         name, _ = side
         return max(0, min(held, sign_of(side) * round(self._adapter.legs[name].pos)))
 
+    def counted_lots(self, side: Side, held: int) -> int:
+        month, _ = side
+        return max(0, min(held, sign_of(side) * self.lots_by_month().get(month, 0)))
+
     def lots_by_month(self) -> dict[str, int]:
         return {leg.holding_month(): int(leg.pos) for leg in self._adapter.legs.values() if int(leg.pos)}
 

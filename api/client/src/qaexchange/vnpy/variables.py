@@ -15,7 +15,7 @@ from vnpy.trader.utility import get_folder_path
 
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.live_host import LiveHost
-from qaexchange.strategy.records import StrategyError
+from qaexchange.strategy.records import StrategyError, time_of
 from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.strategy.trader import Trader
 from qaexchange.vnpy.legs import Leg, Scale
@@ -63,6 +63,16 @@ class _Position:
         """
         held = self.held(trader)
         return held == self.months or (self.saved_month != self.main and any(held.values()))
+
+    def describe_misfit(self, trader: Trader) -> str:
+        expected = sum(self.months.values())
+        held = sum(self.held(trader).values())
+        text = f"its saved pos is {self.saved_pos:g} in {self.saved_month}"
+        if expected != self.saved_pos:
+            text += f" ({expected:g} after its own later trades and rolls)"
+        if self.saved_month not in trader.watches:
+            return f"{text}, a month that this run does not follow"
+        return f"{text}, but the account holds {abs(held):g} of those lots"
 
 
 class Variables:
@@ -166,8 +176,13 @@ class Variables:
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             raise StrategyError(f"cannot read {path}: {error}; {afresh}") from None
         self._replay(host, bookmark, positions)
-        if later or not all(position.fits(trader) for position in positions):
-            trader.log(f"ignoring {path}, which does not fit the account's position or the market's time")
+        causes = [position.describe_misfit(trader) for position in positions if not position.fits(trader)]
+        if later:
+            causes = [
+                f"it was saved at {time_of(saved['time_ns']):%Y-%m-%d %H:%M:%S}, which is after the market's time"
+            ]
+        if causes:
+            trader.log(f"warning: ignoring {path}, because {'; '.join(causes)}. The variables start afresh")
             return
         self.saved = {key: value for key, value in values.items() if key in template.variables and value is not None}
         self._edited = [name for name, value in self._parameters.items() if repr(earlier.get(name)) != repr(value)]
@@ -199,10 +214,16 @@ class Variables:
                 f"pos in {leg.key} is {pos:g}, including {position.missed:+} from orders of an earlier run"
             )
         expected = position.saved_pos + position.missed
+        after_roll = sum(position.months.values())
+        causes = []
+        if round(expected - after_roll):
+            causes.append("the last run ended before its roll had finished")
+        if round(after_roll - pos):
+            causes.append("lots were closed outside this run, as by hand")
         if round(expected - pos):
             self._trader.log(
-                f"warning: pos in {leg.key} is {pos:g} instead of {expected:g}, because the last run ended before "
-                "its roll had finished. Closed lots stay closed"
+                f"warning: pos in {leg.key} is {pos:g} instead of {expected:g}, because {', and '.join(causes)}. "
+                "Closed lots stay closed"
             )
 
     def save(self, *, only_changes: bool = False) -> None:
