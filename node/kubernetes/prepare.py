@@ -46,11 +46,15 @@ def run(kubernetes: Kubernetes, release: Release, scratch: Path) -> None:
     if bundles.get(CHECKSUM) != checksum:
         bundles = {CHECKSUM: checksum, **_new_bundles(config)}
 
+    exchange = {"cluster": config.id, "ca.pem": keys["ca.pem"].decode()}
     if is_new:
         # This comes first: a repeated Job that finds the keys never lets a cluster form.
-        kubernetes.write_config_map(release.forming, {"cluster": config.id})
+        kubernetes.write_config_map(release.forming, exchange)
         kubernetes.write_secret(release.keys, keys)
         log.info("Created the CA and the keys of a new exchange, in the Secret %s.", release.keys)
+    elif (forming := kubernetes.get("configmaps", release.forming)) and forming.get("data") != exchange:
+        # An unfinished install left it, and these keys belong to an exchange that has data.
+        kubernetes.delete_config_map(release.forming)
     kubernetes.write_secret(release.bundles, bundles)
     public = {bundle.CONFIG: config.path.read_text("utf-8"), "ca.pem": keys["ca.pem"].decode()}
     for node in release.pods:

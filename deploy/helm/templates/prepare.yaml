@@ -25,8 +25,12 @@ rules:
     verbs: [get, create, patch]
   - apiGroups: [""]
     resources: [configmaps]
-    resourceNames: [{{ $name }}-public, {{ $name }}-forming]
+    resourceNames: [{{ $name }}-public]
     verbs: [create, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [{{ $name }}-forming]
+    verbs: [get, create, patch, delete]
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     resourceNames:

@@ -28,6 +28,8 @@ class ApiServer:
             if self.writes_left < 0:
                 return httpx.Response(503)
             self.objects[path] = json.loads(request.content)
+        if request.method == "DELETE" and self.objects.pop(path, None):
+            return httpx.Response(200)
         return httpx.Response(200, json=self.objects[path]) if path in self.objects else httpx.Response(404)
 
     def secret(self, name):

@@ -124,3 +124,17 @@ def test_keys_from_a_restore_replace_the_bundles_and_never_let_a_cluster_form(se
     server.client.write_secret("ours-keys", keys)
     with pytest.raises(OperatorError, match=r"lacks ca\.key"):
         run(server)
+
+
+@pytest.mark.parametrize("source", ["a restore", "another exchange of the same name"])
+def test_an_unfinished_install_does_not_let_empty_volumes_form_under_other_keys(server, source):
+    unfinished = ApiServer()
+    run(unfinished)
+    if source == "a restore":
+        keys = unfinished.secret("ours-keys")
+        keys["cluster.toml"] = keys["cluster.toml"].replace(b'id = "ours"', b'id = "ours-1a2b3c"')
+    else:
+        keys = server.secret("ours-keys")
+    unfinished.client.write_secret("ours-keys", keys)
+    run(unfinished)
+    assert "configmaps/ours-forming" not in unfinished.objects
