@@ -2,7 +2,9 @@
 
 image:
   repository: ""  # Required: the image built from deploy/Containerfile, in your registry.
-  tag: latest  # Give each build a tag of its own, because only a changed value replaces the pods.
+  # Give each build a tag of its own, because only a changed value replaces the pods.
+  # Quote a tag that looks like a number: YAML reads 1.0 as 1.
+  tag: latest
   pullPolicy: ""  # Empty: Kubernetes' default.
   pullSecrets: []  # Such as [{name: registry}].
 

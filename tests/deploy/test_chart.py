@@ -103,11 +103,25 @@ def test_the_manuals_values_are_valid(tmp_path):
 
 @pytest.mark.parametrize(
     ("values", "named"),
-    [("nodes: 4", "nodes"), ("replicas: 5", "replicas"), ("storage: {size: large}", "size"), ("paused: 1", "paused")],
+    [
+        ("nodes: 4", "nodes"),
+        ("replicas: 5", "replicas"),
+        ("storage: {size: large}", "size"),
+        ("paused: 1", "paused"),
+        ("clusterDomain:", "clusterDomain"),
+        ("service: {publicNames: ['https://exchange.example.com']}", "publicNames"),
+    ],
 )
 def test_schema_rejects_a_wrong_value(values, named):
     done = helm("template", "qaexchange", values=values)
     assert done.returncode == 1 and named in done.stderr
+
+
+def test_a_section_may_be_left_empty():
+    assert render("{s3: , serviceMonitor: , prometheusRule: }") == render()
+    assert render("jobs:").keys() == render().keys()
+    enabled = render("{serviceMonitor: {enabled: true}, prometheusRule: {enabled: true}}")
+    assert render("{serviceMonitor: {enabled: true, labels: }, prometheusRule: {enabled: true, labels: }}") == enabled
 
 
 def test_only_the_nodes_own_values_replace_their_pods():

@@ -13,7 +13,7 @@ metadata:
   annotations:
     # Not a variable, because Kubernetes would expand `$(…)` in the settings.
     qaexchange/release: {{ toJson $release | quote }}
-    {{- with .Values.jobs.podAnnotations }}
+    {{- with (.Values.jobs).podAnnotations }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
@@ -26,7 +26,7 @@ spec:
       {{- include "qaexchange.container" . | nindent 6 }}
       command: [python, -m, node.kubernetes, {{ $job }}, /run/release/release.json]
       terminationMessagePolicy: FallbackToLogsOnError
-      resources: {{ toJson .Values.jobs.resources }}
+      resources: {{ toJson (.Values.jobs).resources }}
       volumeMounts:
         - {name: release, mountPath: /run/release, readOnly: true}
         - {name: tmp, mountPath: /tmp}

@@ -1,12 +1,12 @@
 {{- $name := include "qaexchange.name" . }}
-{{- if .Values.serviceMonitor.enabled }}
+{{- if (.Values.serviceMonitor).enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ quote $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- merge (include "qaexchange.labels" . | fromYaml) .Values.serviceMonitor.labels | toYaml | nindent 4 }}
+    {{- merge (include "qaexchange.labels" . | fromYaml) (.Values.serviceMonitor.labels | default dict) | toYaml | nindent 4 }}
 spec:
   selector:  # the headless Service, which also lists the pods that are not ready
     matchLabels:
@@ -23,7 +23,7 @@ spec:
         - {action: replace, targetLabel: job, replacement: "{{ .Release.Namespace }}/{{ $name }}"}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
 {{- end }}
-{{- if .Values.prometheusRule.enabled }}
+{{- if (.Values.prometheusRule).enabled }}
 {{- $docs := .Values.prometheusRule.docsUrl | default "docs" | trimSuffix "/" }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -32,7 +32,7 @@ metadata:
   name: {{ quote $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels:
-    {{- merge (include "qaexchange.labels" . | fromYaml) .Values.prometheusRule.labels | toYaml | nindent 4 }}
+    {{- merge (include "qaexchange.labels" . | fromYaml) (.Values.prometheusRule.labels | default dict) | toYaml | nindent 4 }}
 spec:
   {{- /* A chart cannot read files outside its directory, so this is a copy of monitoring/rules.yml. */}}
   {{- .Files.Get "rules.yml" | replace "runbook_url: docs/" (printf "runbook_url: %s/" $docs) | nindent 2 }}

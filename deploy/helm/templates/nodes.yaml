@@ -83,7 +83,7 @@ spec:
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
-          {{- with .Values.s3.existingSecret }}
+          {{- with (.Values.s3).existingSecret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
           {{- end }}
