@@ -176,6 +176,7 @@ def test_replace_rejects_only_a_node_bundle_of_another_cluster(workdir, tmp_path
     assert join(other / "bundles/clients.tar.gz") == 0
 
 
+@pytest.mark.integration
 def test_client_bundle_has_no_secrets(workdir: Path, tmp_path: Path) -> None:
     assert main(["join", "bundles/clients.tar.gz", "--to", str(tmp_path / "desk")]) == 0
     assert set(tree(tmp_path / "desk")) == {"cluster.toml", "data/secrets/tls/ca.pem"}
