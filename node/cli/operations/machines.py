@@ -151,6 +151,8 @@ def join(file: Path, directory: Path, *, replace: bool, formed: bool = False) ->
         typer.echo(f"Note: {remark}.")
     if found.restored is not None and (known or not new):
         why = f"a running node already knows {name} with another disk" if known else f"{name} already has its own"
+        if formed and new:
+            why = "--formed makes an empty disk wait for the leader's data"
         typer.echo(f"WARNING: the restored data in {file} was not installed, because {why}.")
     typer.echo(f"Installed {name} of cluster {config.id!r}: {config.path} and {config.data_dir}.")
     delete = f"Delete {file}, which contains private keys."

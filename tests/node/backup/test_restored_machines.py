@@ -138,3 +138,9 @@ def test_a_path_of_this_computer_in_the_bundles_gets_a_warning(old, tmp_path, ca
     old.path.write_text(with_table(old.path.read_text(), "backup", {"to": "store"}))
     restore(old)
     assert f"WARNING: [backup] to was a relative path, and is now {tmp_path}/store" in capsys.readouterr().out
+
+
+def test_join_names_the_option_that_left_out_the_restored_data(old, capsys):
+    restore(old)
+    assert main(["join", "new/bundles/n1.tar.gz", "--to", "machine", "--formed"]) == 0
+    assert "was not installed, because --formed" in capsys.readouterr().out
