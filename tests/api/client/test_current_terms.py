@@ -5,8 +5,10 @@ from types import SimpleNamespace as Body
 
 import pytest
 
+from node.messages.catalogue import SENTENCES
 from qaexchange import errors
 from qaexchange.strategy import Strategy, terms
+from qaexchange.strategy.live import Live
 from tests.api.client.test_roll_restarts import NEW, OLD, TwoMonths
 
 pytestmark = pytest.mark.usefixtures("no_timers")
@@ -16,6 +18,7 @@ class Limited(TwoMonths):
     """Fills every order that is within its month's terms, and rejects the others."""
 
     depth = 99
+    account_limit = 99
 
     def __init__(self):
         super().__init__()
@@ -37,6 +40,10 @@ class Limited(TwoMonths):
         if new.volume > limit:
             self.rejections += 1
             raise errors.Rejected("the volume is outside the lot limits", code=1011)
+        if new.volume > self.account_limit:
+            self.rejections += 1
+            english = SENTENCES["volume_above_account_limit"][0]
+            raise errors.Rejected(english.format(account_id="A", most=self.account_limit, volume=new.volume), code=1011)
         if new.price and new.price % current["price_tick"]:
             raise errors.Rejected("the price is not a multiple of the tick", code=1009)
         return super().submit(new)
@@ -78,6 +85,43 @@ def test_a_roll_moves_all_lots_after_the_limits_have_fallen(seed):
     market = Limited()
     market.run(Holder, 105, 100, lambda _: market.lower_limits(dice), Limited.roll, 100, 100)
     assert (market.net(OLD), market.net(NEW)) == (0, 9)
+
+
+@pytest.mark.parametrize("limit", [1, 4, 8])
+def test_rolls_and_stops_keep_within_the_accounts_limit(limit):
+    def lower_limit(market):
+        market.account_limit = limit
+
+    def check_roll(market):
+        assert (market.net(OLD), market.net(NEW)) == (0, 9)
+
+    market = Limited()
+    market.run(Holder, 105, 100, lower_limit, Limited.roll, 100, 100, check_roll, 50)
+    assert (market.net(OLD), market.net(NEW), market.rejections) == (0, 0, 1)
+    assert len(market.traded) == 36
+
+
+def test_orders_grow_again_after_the_accounts_limit_is_raised(monkeypatch):
+    class Buyer(Strategy):
+        def on_tick(self, tick):
+            self.target("ru", 4 if tick.last_price == 105 else 13)
+
+    monkeypatch.setattr(terms, "RENEW_S", 0)
+    market = Limited()
+    market.account_limit = 2
+    market.run(Buyer, 105, lambda _: setattr(market, "account_limit", 99), 100)
+    assert [order.volume for order in market.resting.values()] == [2, 2, 9]
+
+
+@pytest.mark.parametrize("kind", [errors.NotFound, errors.ServerError, errors.ProtocolError])
+def test_a_failed_read_of_the_terms_does_not_end_the_run(kind, monkeypatch):
+    def fail(*_):
+        raise kind("no terms")
+
+    monkeypatch.setattr(terms, "RENEW_S", 0)
+    market = Limited()
+    market.run(Holder, 105, 100, lambda _: monkeypatch.setattr(Live, "contract", fail), 100, 90)
+    assert (market.net(), len(market.traded)) == (0, 18)
 
 
 def test_a_target_is_split_but_the_strategys_own_order_is_not():

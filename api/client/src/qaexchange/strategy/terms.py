@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -16,6 +17,8 @@ from qaexchange.strategy.trader import Trader
 RENEW_S: Final = 10.0
 PRICE_OFF_TICK: Final = 1009
 VOLUME_OUTSIDE_LIMITS: Final = 1011
+# Only a rejection tells a trader the account's own limit.
+ACCOUNT_LIMIT: Final = re.compile(r"may order at most ([1-9]\d*) lots at a time")
 
 
 class CurrentTerms:
@@ -24,10 +27,12 @@ class CurrentTerms:
     def __init__(self, trader: Trader) -> None:
         self._trader = trader
         self._renewed_at = time.monotonic()
+        self._account_limit = 0  # lots per order; 0: none is known
 
     def renew_if_due(self, followed: Callable[[], Iterable[str]]) -> None:
         if time.monotonic() - self._renewed_at < RENEW_S:
             return
+        self._account_limit = 0  # it may have been raised
         for name in followed():
             self._renew(name)
         self._renewed_at = time.monotonic()
@@ -37,16 +42,18 @@ class CurrentTerms:
         if error.code not in (PRICE_OFF_TICK, VOLUME_OUTSIDE_LIMITS):
             return False
         order = request.order
-        self._renew(order.instrument_id)
+        if found := ACCOUNT_LIMIT.search(error.message):
+            self._account_limit = int(found[1])
+        else:
+            self._renew(order.instrument_id)
         if not self.fit(request):
             return False
-        self._trader.log(
-            f"the lot limit of {order.instrument_id} has fallen to {order.volume}; sending the order again in parts"
-        )
+        subject = "the account" if found else order.instrument_id
+        self._trader.log(f"the lot limit of {subject} is {order.volume}; sending the order again in parts")
         return True
 
     def fit(self, request: Request) -> bool:
-        """Shrink the order of a stop, target or roll to its contract's lot limit. Return True if it was above it."""
+        """Shrink the order of a stop, target or roll to the lot limits. Return True if it was above one."""
         if request.new is None or not request.may_shrink:
             return False
         order = request.order
@@ -54,6 +61,7 @@ class CurrentTerms:
         limit = contract.volume_max
         if order.price is None and contract.market_volume_max:
             limit = contract.market_volume_max
+        limit = min(limit, self._account_limit or limit)
         if order.volume <= limit:
             return False
         order.volume = limit
@@ -61,5 +69,5 @@ class CurrentTerms:
         return True
 
     def _renew(self, name: str) -> None:
-        with suppress(errors.NotFound):  # the contract is gone, so its last terms stay
+        with suppress(errors.NotFound, errors.ServerError, errors.ProtocolError):  # the last terms stay
             self._trader.watches[name].contract = self._trader.host.contract(name)
