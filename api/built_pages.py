@@ -20,7 +20,7 @@ def source_hash(web: Path) -> str:
     for name in SOURCES:
         path = web / name
         for file in sorted(path.rglob("*")) if path.is_dir() else [path]:
-            if file.is_file() and GENERATED not in file.parts:
+            if file.is_file() and GENERATED not in file.relative_to(web).parts:
                 digest.update(file.relative_to(web).as_posix().encode() + b"\0" + file.read_bytes())
     return digest.hexdigest()
 

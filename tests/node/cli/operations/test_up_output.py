@@ -89,7 +89,7 @@ def test_pages_that_are_older_than_their_source_get_a_warning(tmp_path, monkeypa
         return "older than their source" in capsys.readouterr().out
 
     config = LocalCluster.temporary(tmp_path, nodes=1).config
-    web = tmp_path / "api" / "web"
+    web = tmp_path / "types" / "api" / "web"  # only such a folder inside the sources is ignored
     source = web / "src" / "main.tsx"
     source.parent.mkdir(parents=True)
     source.write_text("old")
