@@ -13,7 +13,7 @@ from typing import Final
 from node.config.loader import ClusterConfig
 from node.errors import SecretsError
 from node.install import bundle, join
-from node.kubernetes import settings
+from node.kubernetes import settings, storage
 from node.kubernetes.client import Kubernetes
 from node.kubernetes.release import Release
 from node.security import certificates, private_files, sealing, secrets
@@ -28,6 +28,7 @@ CHECKSUM: Final = "checksum"  # of everything that the stored bundles were made 
 
 def run(kubernetes: Kubernetes, release: Release, scratch: Path) -> None:
     """Raises OperatorError. `scratch` is an empty private directory."""
+    storage.check_unchanged(kubernetes, release)
     keys = kubernetes.read_secret(release.keys)
     is_new = keys is None
     if keys is None:

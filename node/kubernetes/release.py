@@ -11,6 +11,8 @@ import msgspec
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     name: str
     nodes: int
+    storage_size: str
+    storage_class: str  # empty for the default class
     public_names: list[str]
     config: dict[str, Any]
     restart: str

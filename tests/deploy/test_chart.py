@@ -96,6 +96,16 @@ def test_settings_arrive_unchanged(tmp_path):
     assert container["image"] == "registry.invalid/qaexchange:20270104"
 
 
+@pytest.mark.parametrize("values", ["", EVERYTHING, "storage: {className: }"], ids=range(3))
+def test_the_first_job_knows_the_storage_of_the_stateful_set(values):
+    objects = render(values)
+    annotations = objects["Job qaexchange-prepare"]["spec"]["template"]["metadata"]["annotations"]
+    described = release.decode(annotations["qaexchange/release"])
+    (claim,) = objects["StatefulSet qaexchange"]["spec"]["volumeClaimTemplates"]
+    assert described.storage_size == claim["spec"]["resources"]["requests"]["storage"]
+    assert described.storage_class == claim["spec"].get("storageClassName", "")
+
+
 def test_the_manuals_values_are_valid(tmp_path):
     for values in re.findall(r"(?ms)^```yaml\n(.*?)^```$", PAGE):
         assert loaded(render(values), tmp_path).tls.clients == "tls"

@@ -83,13 +83,18 @@ def change_a_setting(shell):
 
 def fail_to_upgrade(shell):
     before = shell.processes()
+    read_settings = "kubectl get secret/qaexchange-nodes configmap/qaexchange-public -o yaml | sha256sum"
+    stored = shell.run(f"set -o pipefail; {read_settings}")
     for options, message in (
         ("config.api.token_hours=-1", "config.api.token_hours = -1"),
         ("nodes=5", "docs/kubernetes.md#change-the-number-of-nodes"),
+        ("storage.size=999Gi,config.api.open_registration=false", "docs/kubernetes.md#grow-the-volumes"),
+        ("storage.className=another,config.api.open_registration=false", "docs/kubernetes.md#grow-the-volumes"),
         (f"image.tag=missing,image.pullPolicy=Never,waitSeconds={SHORT_WAIT_S}", "qaexchange-prepare"),
     ):
         assert message in shell.run(f"{blocks('Upgrade')[0].strip()} --set {options}", fails=True)
         assert shell.processes() == before
+        assert shell.run(read_settings) == stored
 
     # Only the nodes get this variable, so the first Job cannot know that they will not start.
     broken = f"extraEnv[0].name=QAEXCHANGE_LOG_LEVEL,extraEnv[0].value=loud,waitSeconds={SHORT_WAIT_S}"

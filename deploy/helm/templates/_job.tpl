@@ -3,6 +3,8 @@
 {{- $job := index . 1 -}}
 {{- with index . 0 -}}
 {{- $release := dict "name" .Release.Name "nodes" .Values.nodes "waitSeconds" .Values.waitSeconds -}}
+{{- $_ := set $release "storageSize" .Values.storage.size -}}
+{{- $_ := set $release "storageClass" (.Values.storage.className | default "") -}}
 {{- $_ := set $release "config" (.Values.config | default dict) -}}
 {{- $_ := set $release "publicNames" (include "qaexchange.publicNames" . | fromJsonArray) -}}
 {{- $_ := set $release "restart" (.Values.restart | toJson) -}}

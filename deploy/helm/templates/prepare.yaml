@@ -38,6 +38,10 @@ rules:
       - data-{{ $name }}-{{ . }}
       {{- end }}
     verbs: [get]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ quote $name }}]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

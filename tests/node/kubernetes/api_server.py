@@ -11,18 +11,23 @@ from node.kubernetes.release import Release
 
 def release(**changes):
     values = {"name": "ours", "nodes": 3, "public_names": ["ours-api"], "config": {}, "restart": "", "wait_seconds": 60}
-    return Release(**values | changes)
+    storage = {"storage_size": "50Gi", "storage_class": ""}
+    return Release(**values | storage | changes)
 
 
 class ApiServer:
     def __init__(self):
         self.objects = {}  # by paths such as "secrets/ours-keys"
         self.writes_left = float("inf")
+        self.fails = lambda path: False
         http = httpx.Client(base_url="https://kubernetes.invalid", transport=httpx.MockTransport(self._answer))
         self.client = Kubernetes(http, "trading")
 
     def _answer(self, request):
-        path = request.url.path.removeprefix("/api/v1/namespaces/trading/")
+        group, _, path = request.url.path.partition("/namespaces/trading/")
+        assert group == ("/apis/apps/v1" if path.startswith("statefulsets/") else "/api/v1")
+        if self.fails(path):
+            return httpx.Response(503)
         if request.method == "PATCH":
             self.writes_left -= 1
             if self.writes_left < 0:

@@ -104,6 +104,46 @@ def test_invalid_values_change_nothing(server, changes, message):
     assert server.objects == before
 
 
+def add_stateful_set(server, size, **more):
+    claim = {"spec": {"resources": {"requests": {"storage": size}}, **more}}
+    server.objects["statefulsets/ours"] = {"spec": {"volumeClaimTemplates": [claim]}}
+
+
+@pytest.mark.parametrize(
+    ("stored", "changes", "message"),
+    [
+        ({}, {"storage_size": "100Gi"}, "storage.size = '100Gi'.*'50Gi'"),
+        ({}, {"storage_size": "50G"}, "storage.size = '50G'.*'50Gi'"),
+        ({}, {"storage_class": "fast"}, "storage.className = 'fast'.*''"),
+        ({"storageClassName": "fast"}, {}, "storage.className = ''.*'fast'"),
+    ],
+)
+def test_other_storage_changes_nothing(server, stored, changes, message):
+    add_stateful_set(server, "50Gi", **stored)
+    before = copy.deepcopy(server.objects)
+    with pytest.raises(OperatorError, match=f"{message}.*docs/kubernetes.md#grow-the-volumes"):
+        run(server, config={"api": {"token_hours": 2}}, **changes)
+    assert server.objects == before
+
+
+@pytest.mark.parametrize(
+    ("size", "stored"),
+    [
+        ("50Gi", "50Gi"),
+        ("1.5Gi", "1536Mi"),
+        ("1024Ti", "1Pi"),
+        ("1000G", "1T"),
+        ("1.5M", "1500k"),
+        ("1.1Gi", "1181116006400m"),
+        ("1.0001Gi", "1073849198183m"),
+    ],
+)
+def test_the_same_storage_is_accepted_as_kubernetes_writes_it(server, size, stored):
+    add_stateful_set(server, stored, storageClassName="fast")
+    run(server, config={"api": {"token_hours": 2}}, storage_size=size, storage_class="fast")
+    assert settings(server)["api"]["token_hours"] == 2
+
+
 def test_volumes_without_their_keys_get_no_new_ones():
     server = ApiServer()
     server.objects["persistentvolumeclaims/data-ours-4"] = {}
