@@ -6,10 +6,11 @@ from dataclasses import dataclass
 import pytest
 
 from node.errors import OperatorError
+from node.kubernetes import pods, prepare, roll
 from node.kubernetes.client import ApiUnavailable
 from node.kubernetes.pods import Pod
 from node.kubernetes.roll import Roll
-from tests.node.kubernetes.api_server import release
+from tests.node.kubernetes.api_server import ApiServer, release
 
 
 @dataclass
@@ -131,3 +132,20 @@ def test_a_cluster_that_forms_late_is_recorded():
     cluster.sleep = sleep
     cluster.roll()
     assert not cluster.is_forming
+
+
+@pytest.mark.parametrize("name", ["ours-public", "ours-forming"])
+def test_the_first_reads_are_retried_until_the_time_limit(name, tmp_path_factory, monkeypatch):
+    server = ApiServer()
+    prepare.run(server.client, release(config={"api": {"password_cost": 10}}), tmp_path_factory.mktemp("prepare"))
+    monkeypatch.setattr(roll, "POLL_S", 0)
+    monkeypatch.setattr(pods, "look", lambda *_: [Pod(name="ours-0", manifest={}, is_ready=True)])
+
+    server.fails = lambda path: path == f"configmaps/{name}"
+    with pytest.raises(ApiUnavailable):
+        roll.run(server.client, release(wait_seconds=0), tmp_path_factory.mktemp("roll"))
+
+    failures = iter([True, True])
+    server.fails = lambda path: path == f"configmaps/{name}" and next(failures, False)
+    roll.run(server.client, release(), tmp_path_factory.mktemp("roll"))
+    assert "configmaps/ours-forming" not in server.objects
