@@ -1,7 +1,7 @@
 """The Job after an install, an upgrade or a rollback: replaces the outdated pods, and waits until all are ready.
 
-A node that runs is stopped only while all the others are ready and in sync. Kubernetes' own rolling update does not
-keep that rule, so the StatefulSet has the strategy `OnDelete`.
+A pod that is ready, or whose node responds, is stopped only while all the others are ready and in sync. Kubernetes' own
+rolling update does not keep that rule, so the StatefulSet has the strategy `OnDelete`.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ class Roll:
     def _stop(self, pod: Pod, found: Sequence[Pod]) -> bool:
         assert pod.manifest is not None, pod.name
         if not (pod.is_ready or pod.responds):
-            # Its node does not vote. The budget would keep it while others are down too, as after a pause.
+            # Its node is most likely down. The budget would keep it while others are down too, as after a pause.
             return self._kubernetes.delete_unchanged(pod.manifest)
         others = [other for other in found if other is not pod]
         if any(other.problem for other in others):
