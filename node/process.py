@@ -10,7 +10,6 @@ from typing import Final, Protocol
 
 import trio
 
-from consensus import ticks
 from consensus.errors import Fatal
 from node.errors import IdentityError, SecretsError
 from node.exchange.machine import Machine
@@ -69,7 +68,6 @@ def run(build: Callable[[], Runnable]) -> int:
 
 
 async def _until_signalled(build: Callable[[], Runnable], received: list[int]) -> None:
-    ticks.choose_phase()
     stop = trio.Event()
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT, fallback.SIGNAL) as signals:
         async with trio.open_nursery() as nursery:

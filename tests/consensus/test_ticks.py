@@ -1,14 +1,10 @@
-"""Polling tasks that start at different times wake up together, but not with those of another node."""
+"""Polling tasks that start at different times wake up together."""
 
 from __future__ import annotations
 
-import random
-
-import pytest
 import trio
 import trio.testing
 
-from consensus import ticks
 from consensus.ticks import next_tick
 
 
@@ -25,19 +21,3 @@ async def test_pollers_share_their_wake_ups_and_keep_their_periods(autojump_cloc
         nursery.start_soon(poll, 0.13, 0.5)
         nursery.start_soon(poll, 0.77, 1.0)
     assert woken == {0.5: [0.5, 1.0, 1.5, 2.0, 2.5, 3.0], 1.0: [2.0, 3.0]}
-
-
-def test_nodes_on_one_clock_poll_at_different_moments(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ticks, "random", random.Random(1))
-
-    async def first_wake_up() -> float:
-        ticks.choose_phase()
-        await trio.sleep_until(next_tick(1.0))
-        woken = trio.current_time()
-        assert 0.5 <= woken <= 1.5
-        assert next_tick(0.25) == pytest.approx(woken + 0.25)
-        assert next_tick(1.0) == pytest.approx(woken + 1.0)
-        return woken
-
-    moments = [trio.run(first_wake_up, clock=trio.testing.MockClock(autojump_threshold=0)) for _ in range(50)]
-    assert {int(moment % 1 * 4) for moment in moments} == {0, 1, 2, 3}
