@@ -219,7 +219,7 @@ def test_an_interrupted_run_leaves_no_process(number: signal.Signals, tmp_path: 
 @pytest.mark.slow
 class TestTheManualsCiCommandPassesACorrectProgram:
     def check(self, folder: Path, *command: object) -> None:
-        manual = (EXAMPLES.parent / "docs/chaos.md").read_text("utf-8")
+        manual = (EXAMPLES.parent / "docs/chaos-program.md").read_text("utf-8")
         options = re.search(r"qaexchange chaos run client --report results (.*) -- \./bot", manual)[1].split()
         verdict = verdict_on(folder, "client", *options, "--", *command, status=0)
         assert verdict.findings == []
