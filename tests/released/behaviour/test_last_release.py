@@ -142,7 +142,7 @@ def test_on_a_new_exchange(last, old):
 
 def test_every_declared_difference_is_in_the_manual():
     manual = (released.CHECKOUT / "docs/upgrading.md").read_text("utf-8")
-    section = " ".join(manual.partition("## Before you upgrade\n")[2].partition("\n## ")[0].split())
+    section = " ".join(manual.partition("## Notes for each release\n")[2].partition("\n## ")[0].split())
     assert [one for one in DECLARED if not one.entry or one.entry not in section] == []
 
 
