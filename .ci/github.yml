@@ -12,7 +12,7 @@ jobs:
       options: --privileged --init --shm-size 2g  # for network namespaces and FUSE
     steps:
       - run: apt-get update && apt-get install --yes build-essential ca-certificates curl git jq procps python3-dev python3-venv
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0  # the upgrade tests run earlier releases
       - run: git config --system --add safe.directory "$PWD"
@@ -27,8 +27,8 @@ jobs:
     env:
       QAEXCHANGE_COMPILED: "no"
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
       - run: python -m pip install -c constraints.txt uv
