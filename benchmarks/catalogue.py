@@ -85,29 +85,23 @@ RATE: Final = Row("Requests, 48 in flight", "alternatives", "cluster: throughput
 LONE: Final = Row(
     "One request at a time, median", "alternatives", "cluster: one at a time p50", "etcd: one at a time p50"
 )
-KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50")
-PAUSE: Final = Row("Outage when it is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
-HUNG_DISK: Final = Row("Outage when its disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50")
-BATCHES: Final = Row("Orders and cancels in batches of 100", "headline", "batches of 100")
-IN_README: Final = (RATE, BATCHES, LONE, KILL, PAUSE, HUNG_DISK)
-IN_SHORT: Final = (
-    BATCHES,
-    Row("A node's memory during three minutes of that, median", "headline", "batches of 100: memory of a node, median"),
-    Row("Its peak, with the process that writes a snapshot", "headline", "batches of 100: memory of a node, peak"),
-    Row("Single orders through the Python client, 400 in flight", "headline", "single orders on 50 sockets"),
-    Row("Median latency of 1,000 orders per second from 10,000 subscribers", "users", "10,000 .*: median latency"),
-    RATE,
-    LONE,
-    KILL,
-    PAUSE,
-    HUNG_DISK,
+LONE_P99: Final = Row(
+    "One request at a time, p99", "alternatives", "cluster: one at a time p99", "etcd: one at a time p99"
 )
+KILL: Final = Row("Outage when the leader is killed, median", "failover", "SIGKILL, p50", "etcd, SIGKILL, p50")
+PAUSE: Final = Row("Outage when the leader is paused, median", "failover", "SIGSTOP, p50", "etcd, SIGSTOP, p50")
+HUNG_DISK: Final = Row(
+    "Outage when the leader's disk hangs, median", "hung_disk", "hung disk, p50", "etcd, hung disk, p50"
+)
+BATCHES: Final = Row("Orders and cancels in batches of 100", "headline", "batches of 100")
+IN_README: Final = (RATE, BATCHES, LONE, LONE_P99, KILL, PAUSE, HUNG_DISK)
+IN_SHORT: Final = (RATE, LONE, LONE_P99, KILL, PAUSE, HUNG_DISK)
 BLOCKED: Final = "hold: "  # begins the name of a figure that says how long an operation blocked a node
 BESIDE_ETCD: Final = (
     RATE,
-    Row("Their median latency", "alternatives", "cluster: p50", "etcd: p50"),
+    Row("48 requests in flight, median latency", "alternatives", "cluster: p50", "etcd: p50"),
     LONE,
-    Row("One request at a time, p99", "alternatives", "cluster: one at a time p99", "etcd: one at a time p99"),
+    LONE_P99,
     KILL,
     PAUSE,
     Row("The longest outage after a pause", "failover", "SIGSTOP, max", "etcd, SIGSTOP, max"),

@@ -20,6 +20,13 @@ def measured(figure: Figure) -> str:
     return f"{number(figure.value)} {unit(figure)}".strip()
 
 
+def hardware(machine: str) -> str:
+    """Turn a run's `2 × AMD EPYC`, which reads like two processors, into `two cores (AMD EPYC)`."""
+    count, _, model = machine.partition(" × ")
+    cores = {"1": "one core", "2": "two cores"}.get(count, f"{count} cores")
+    return f"{cores} ({model})"
+
+
 def section(title: str, rows: Iterable[Sequence[str]], head: Sequence[str], text: str = "") -> list[str]:
     """Return the paragraphs of a section with one table, or none if the table would be empty."""
     listed = list(rows)

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from benchmarks import catalogue, repeats
 from benchmarks.catalogue import Row
-from benchmarks.markdown import table
-from benchmarks.report import Figure, number
+from benchmarks.markdown import hardware, table
+from benchmarks.report import Figure, rounded
 from benchmarks.run import Run
 
 SECTION: Final = re.compile(r"(?<=<!-- begin performance -->\n).*?(?=<!-- end performance -->)", re.DOTALL)
@@ -27,54 +27,69 @@ class Language(NamedTuple):
 
 ENGLISH: Final = Language(
     introduction=(
-        "Three nodes and their clients share one machine, {machine}. Each order is checked, matched and synced on a "
-        "majority; etcd stores the same bytes. Times are medians."
+        "Three nodes and their clients share one machine with {hardware}. qaexchange checks and matches each order, "
+        "and syncs it to the disks of a majority. For comparison, a cluster of etcd, the Raft key-value store, stores "
+        "the same bytes."
     ),
-    repeated=" A figure with a range is the median of {count} runs, at least half an hour apart.",
+    repeated=(
+        " We measured {count} runs, at least half an hour apart, and show their median, with any range in brackets. "
+        "A ratio is our figure divided by etcd's in the same run. The last column has the median of those ratios, "
+        "so it can differ from the quotient of the two columns."
+    ),
     ratio="ratio",
     labels=(
         "Single requests per second",
-        "In batches of 100",
-        "One request at a time",
-        "Outage: leader killed",
-        "Outage: leader paused",
-        "Outage: its disk hangs",
+        "Requests per second, in batches of 100",
+        "One request at a time, median latency",
+        "One request at a time, p99 latency",
+        "Outage when the leader is killed",
+        "Outage when the leader is paused",
+        "Outage when the leader's disk hangs",
     ),
     not_measured="not measured",
     slow_clients=(
-        "A power cut is like a pause. [Each client](docs/failover.md#outages-by-client) then needs its own time to "
-        "resume: our Python socket {ours} s, stock QuickFIX {quickfix} s, and stock TqSdk {tqsdk} s."
+        "A leader that loses power closes no connections, so the outage is that of a paused leader. The outage that a "
+        "program sees also [depends on its client](docs/failover.md#outages-by-client). After a pause, our Python "
+        "WebSocket client resumes in {ours} s, an unmodified QuickFIX engine in {quickfix} s, and TqSdk in {tqsdk} s."
     ),
 )
 CHINESE: Final = Language(
     introduction=(
-        "三个节点和客户端共用一台机器（{machine}）。每笔委托都经过风控检查和撮合，并在多数节点上落盘；"
-        "etcd 存储同样的字节。时间均为中位数。"
+        "三个节点和客户端共用一台 {cores} 核机器（{model}）。每笔委托都经过风控检查和撮合，并在多数节点上落盘。"
+        "作为对照，基于 Raft 的键值存储 etcd 的集群存储同样的字节。"
     ),
-    repeated="带范围的数字是 {count} 次测量的中位数，各次至少相隔半小时。",
+    repeated=(
+        "我们测量了 {count} 次，各次至少相隔半小时；表中是中位数，括号内是范围。"
+        "比值是同一次测量中我们的数字除以 etcd 的数字。最后一列是这些比值的中位数，因此可能与两列之商不同。"
+    ),
     ratio="比值",
     labels=(
         "每秒逐笔请求数",
-        "每批 100 笔时",
-        "一次只发一笔",
+        "每秒请求数（每批 100 笔）",
+        "一次只发一笔，延迟中位数",
+        "一次只发一笔，p99 延迟",
         "中断：主节点被强制终止",
         "中断：主节点被暂停",
         "中断：主节点磁盘卡住",
     ),
     not_measured="未测量",
     slow_clients=(
-        "机器断电相当于暂停。此后[各客户端](docs/failover.md#outages-by-client)恢复所需的时间不同："
-        "我们的 Python socket 为 {ours} 秒，原版 QuickFIX 为 {quickfix} 秒，原版 TqSdk 为 {tqsdk} 秒。"
+        "主节点断电时不会关闭连接，因此中断时间与主节点被暂停时相同。"
+        "程序看到的中断时间还[取决于客户端](docs/failover.md#outages-by-client)：主节点被暂停后，"
+        "我们的 Python WebSocket 客户端 {ours} 秒恢复，原版 QuickFIX 为 {quickfix} 秒，原版 TqSdk 为 {tqsdk} 秒。"
     ),
 )
 
 
 def sections(find: Find, runs: Mapping[str, Run]) -> dict[str, str]:
     """Return the section for each README by file name."""
+    machine = runs["headline"].machine
+    cores, _, model = machine.partition(" × ")
     texts = {}
     for file_name, language in (("README.md", ENGLISH), ("README.zh.md", CHINESE)):
+        introduction = language.introduction.format(hardware=hardware(machine), cores=cores, model=model)
         paragraphs = [
-            language.introduction.format(machine=runs["headline"].machine) + about_repeats(runs, language),
+            introduction + about_repeats(runs, language),
             table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, runs, language)),
             *_slow_clients(find, language),
         ]
@@ -88,7 +103,7 @@ def _slow_clients(find: Find, language: Language) -> list[str]:
         figure = find("outages", name)
         if figure is None:
             return []
-        seconds[key] = f"{figure.value:.2g}"
+        seconds[key] = rounded(figure.value)
     return [language.slow_clients.format(**seconds)]
 
 
@@ -117,5 +132,5 @@ def _amount(row: Row, figure: Figure | None) -> str:
     if figure is None:
         return ""
     if row == catalogue.RATE:  # the label has the unit
-        return number(figure.value)
-    return f"{number(figure.value)} {figure.unit}"
+        return rounded(figure.value)
+    return f"{rounded(figure.value)} {figure.unit}"

@@ -36,7 +36,7 @@ from qaexchange import TradingSocket, TrioClient
 PARTS: Final = {
     "plain": "without TLS",
     "tls": "with TLS",
-    "together": "who speak at once",
+    "together": "who log in at the same moment",
     "python": "of the Python client",
 }
 PYTHON_SHARE: Final = 5

@@ -16,7 +16,7 @@ from typing import Final
 from msgspec import structs
 
 from benchmarks.catalogue import Row
-from benchmarks.report import Figure, number
+from benchmarks.report import Figure, number, rounded
 from benchmarks.run import Run
 
 REPEATED: Final = ("headline", "alternatives", "failover", "hung_disk")
@@ -75,8 +75,7 @@ def spread(saved: Run, figure: Figure) -> str:
     values = [other.value for run in saved.all_runs for other in run.report.figures if other.name == figure.name]
     if len(values) == 1:
         return number(values[0])
-    middle, low, high = (number(float(f"{value:.2g}")) for value in (median(values), min(values), max(values)))
-    return f"{middle} ({low}\N{EN DASH}{high})"
+    return f"{rounded(median(values))} ({rounded(min(values))}\N{EN DASH}{rounded(max(values))})"
 
 
 def notes(saved: Run, figure: Figure) -> str:

@@ -56,6 +56,11 @@ def number(value: float) -> str:
     return f"{value:.3g}"
 
 
+def rounded(value: float) -> str:
+    """Format a number with two significant digits."""
+    return number(float(f"{value:.2g}"))
+
+
 def machine() -> str:
     """Describe the CPU, for example `2 × AMD EPYC`."""
     model = platform.processor() or platform.machine()

@@ -28,8 +28,8 @@ from benchmarks.catalogue import (
     OVERLOAD,
     Row,
 )
-from benchmarks.markdown import capital, measured, section, table, unit
-from benchmarks.report import Figure, number
+from benchmarks.markdown import capital, hardware, measured, section, table, unit
+from benchmarks.report import Figure, number, rounded
 from benchmarks.run import Run
 from benchmarks.users import plot
 
@@ -123,7 +123,7 @@ class Results:
         return "\n\n".join(["# Benchmark results", _INTRODUCTION, *parts, *self._conditions()]) + "\n"
 
     def _in_short(self) -> str:
-        machines = sorted({run.machine for run in self.runs.values()})
+        machines = sorted({hardware(run.machine) for run in self.runs.values()})
         text = _IN_SHORT.format(machine=" or ".join(machines))
         return text + readme.about_repeats(self.runs, readme.ENGLISH)
 
@@ -165,8 +165,7 @@ class Results:
         head = "", "measured", "[qaexchange-rs claims](#beside-qaexchange-rs)"
         yield from section("Throughput and latency", rows, head, _HEADLINE)
         if cost := self.figure("headline", "batches of 100: CPU per request, matching thread"):
-            rate = float(f"{1e6 / cost.value:.2g}")
-            yield _OWN_CORE.format(cost=self._with_range("headline", cost), rate=number(rate))
+            yield _OWN_CORE.format(cost=self._with_range("headline", cost), rate=rounded(1e6 / cost.value))
         if report.timelines:
             yield f"![Orders per second over time]({CHART})"
         notes = {figure.name: repeats.notes(self.runs["headline"], figure) for figure in figures}
@@ -273,8 +272,9 @@ _INTRODUCTION: Final = (
     "[depend on it](README.md#reading-the-results)."
 )
 _IN_SHORT: Final = (
-    "Three durable nodes and their clients run on {machine}. etcd is measured in the same run, "
-    "[through raw sockets](#beside-etcd). [Sizing](../docs/sizing.md) says what to do at each limit."
+    "Three durable nodes and their clients share {machine}. etcd is measured in the same run, "
+    "[through raw sockets](#beside-etcd). Later sections measure [batches and memory](#throughput-and-latency), and "
+    "[many users](#many-users). [Sizing](../docs/sizing.md) says what to do at each limit."
 )
 _NOT_IN_SHORT: Final = [row for row in BESIDE_ETCD if row not in IN_SHORT]
 _WITH_ETCD: Final = ("", "qaexchange", "etcd", "ratio")
@@ -289,7 +289,8 @@ _OWN_CORE: Final = (
     "the leader's matching thread takes {cost} of CPU time per request. With one such core to itself, it could take "
     "{rate} requests per second. **That rate is calculated, not measured.** More cores do not raise it; faster ones do."
 )
-_DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users")  # these stay in the saved run
+# These stay in the saved run, or have another section.
+_DETAIL: Final = re.compile("time: p99|CPU per request|SQL counts|200 users|second offered")
 _RUNS: Final = "Each link has a run's command and date, and all its figures."
 _ALL: Final = ("", "measured", "compared with")
 _WITH_NOTES: Final = ("", "measured", "note")
@@ -301,8 +302,8 @@ _OVERLOAD: Final = (
     "they do not, and the leader is killed halfway through."
 )
 _RECONNECT: Final = (
-    "Each user logs in with a token. Times count from the kill of the leader. Users who speak at once "
-    "first all connect, and then all log in at the same moment, as the users of one program do."
+    "Each user logs in with a token. Times count from the kill of the leader. Where the users log in at the same "
+    "moment, they all connect first. One program that serves many users does that."
 )
 _USERS: Final = (
     "Each user has a socket without TLS, sends single orders at random times, and subscribes to the one order book. "

@@ -28,13 +28,13 @@ def commit() -> str:
 
 
 def machine() -> str:
-    """Describe this machine, for example `2 × AMD EPYC, load 3.1`."""
+    """Describe this machine, for example `2 cores of AMD EPYC, load 3.1`."""
     model = os.uname().machine
     for line in Path("/proc/cpuinfo").read_text("utf-8").splitlines():
         if line.startswith("model name"):
             model = line.partition(":")[2].strip()
             break
-    return f"{len(os.sched_getaffinity(0))} × {model}, load {load_average():.1f}"
+    return f"{len(os.sched_getaffinity(0))} cores of {model}, load {load_average():.1f}"
 
 
 def load_average() -> float:

@@ -86,11 +86,13 @@ def test_the_readmes_give_the_ratios_to_etcd_and_name_the_machine(tmp_path: Path
         rows = [row for row in BESIDE_ETCD if row.benchmark == name]
         figures = [Figure(*pair, "") for row in rows for pair in ((row.figure, 4_500), (row.beside, 3_000))]
         results.save(made(name, Report("", figures)))
-    assert [0 < text.find("2 × CPU") < text.find(" 1.50 ") for text in results.summaries().values()] == [True] * 2
-    assert "| Outage: its disk hangs | not measured |" in results.summaries()["README.md"]
-    hung = [Figure("hung disk, p50", 1.8, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
+    english, chinese = results.summaries().values()
+    assert 0 < english.find("two cores (CPU)") < english.find("p99 latency | 4,500  | 3,000  | 1.50 |")
+    assert 0 < chinese.find("2 核机器（CPU）") < chinese.find(" 1.50 ")
+    assert "| Outage when the leader's disk hangs | not measured |" in english
+    hung = [Figure("hung disk, p50", 1.804, "s"), Figure("etcd, hung disk, p50", 0.36, "s")]
     results.save(made("hung_disk", Report("", hung)))
-    assert all("| 1.8 s | 0.36 s | 5.00 |" in text for text in results.summaries().values())
+    assert all("| 1.8 s | 0.36 s | 5.01 |" in text for text in results.summaries().values())
 
 
 def hung_disk(ours: float, theirs: float) -> Run:
@@ -106,7 +108,7 @@ def test_a_ratio_to_etcd_is_the_median_and_range_of_all_runs_of_a_commit(tmp_pat
     results = Results(tmp_path)
     for text in (results.page(), *results.summaries().values()):
         assert "| 1.2 s | 0.4 s | 3.00 (2.00\N{EN DASH}6.00) |" in text
-    assert "median of 3 runs" in results.summaries()["README.md"]
+    assert "We measured 3 runs" in results.summaries()["README.md"]
 
 
 def test_a_full_run_repeats_the_ratios_to_etcd_half_an_hour_apart() -> None:
@@ -161,12 +163,14 @@ def test_an_election_in_an_earlier_headline_run_stays_on_the_page(tmp_path: Path
 def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_failed(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
+    results.save(hung_disk(1.2, 0.2))
     load = "10,000 users at 1,000 orders per second: 7 unanswered"
     failures = Figure("failed orders and lost sockets", 7, "", note=load)
     results.runs["users"] = made("users", Report("", [failures]))
     page = results.page()
     assert re.findall(r"^## (.+)", page, re.MULTILINE)[0] == "In short"
-    assert "28,000 per s" in section(page, "In short")
+    assert "| 1.2 s | 0.2 s | 6.00 |" in section(page, "In short")
+    assert "28,000 per s" not in section(page, "In short")
     assert "| Failed orders and lost sockets | 7 |" in section(page, "Many users")
     assert load in section(page, "In short")
 
