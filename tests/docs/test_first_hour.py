@@ -40,6 +40,8 @@ def test_the_readme_and_the_guides_work_in_order(tmp_path, qaexchange):
         assert '"price":' not in steps_in(page("docs/http.md"))[0].commands, "it must fill at any price"
         assert answers.count('"success":true') == 13, answers
         assert all(text in answers for text in ('"Filled"', '"repeated":true', '"max_volume"', '"bid_price"')), answers
+        retried = programs_in(page("docs/failover.md"))
+        assert [printed.strip() for printed in reader.run("failover", "twice", retried * 2)] == ["Filled"] * 2
         reader.run("administration", "day", steps_in(page("docs/administration.md")))
         placed, rejected, batch, *_ = reader.run("client", "guide", programs_in(page("api/client/README.md")))
         assert placed.startswith("Accepted")
@@ -77,12 +79,14 @@ def follow_readme(reader, readme):
                 time.sleep(0.1)
 
         wait_for("Watching")
-        closed, python, changed, killed = reader.run("readme", "rest", [close, *programs_in(first_steps), change, kill])
+        (program,) = programs_in(first_steps)
+        closed, python, again, changed, killed = reader.run("readme", "rest", [close, program, program, change, kill])
         wait_for(r"fill .* SELL CLOSETODAY 1 SHFE\.cu")
         reader.run("readme", "after-failover", [Step(buy.commands.splitlines(keepends=True)[-1])])
         wait_for(r"fill .* BUY OPEN 1 SHFE\.cu")
     assert "Filled" in closed and '"last_price"' in closed
     assert python.startswith("Filled [Fill(")
+    assert again.startswith("Filled [Fill(")
     assert '"new":"0.15"' in changed
     assert "all runs: 1 passed" in killed
     assert len(list(reader.folder.glob("chaos-*/report.html"))) == 1
