@@ -133,7 +133,7 @@ def run(
     """Start a real cluster, trade on it, inject faults and check the clients' responses.
 
     After `--`, give the command of your own trading program. It gets the addresses and a login in its environment,
-    meets the faults, and gets a verdict of its own (docs/chaos.md).
+    meets the faults, and gets a verdict of its own (docs/chaos-program.md).
 
     Exit status: 0 if the run passed, 1 if the exchange or the program failed, 2 if the run was invalid.
     """

@@ -1,4 +1,4 @@
-"""The verdict on a user's program (docs/chaos.md).
+"""The verdict on a user's program (docs/chaos-program.md).
 
 A proven finding fails the run. A suspected one may be what the program intends, and fails it only through a threshold.
 """

@@ -1,4 +1,4 @@
-"""The faults that a scenario file can name. This table also feeds the file's errors and docs/chaos.md."""
+"""The faults that a scenario file can name. This table also feeds the file's errors and the manual."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads a user's scenario from a TOML file of `[[faults]]` tables (docs/chaos.md)."""
+"""Reads a user's scenario from a TOML file of `[[faults]]` tables (docs/chaos-scenarios.md)."""
 
 from __future__ import annotations
 

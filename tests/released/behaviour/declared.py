@@ -14,7 +14,7 @@ class Shows(IntEnum):
 
 class Declared(NamedTuple):
     path: str  # scene/response/field, where * matches any text
-    entry: str  # words from its entry under "Before you upgrade" in docs/upgrading.md
+    entry: str  # words from its entry under "Notes for each release" in docs/upgrading.md
     shows: Shows = Shows.AFTER_UPGRADE
 
 
