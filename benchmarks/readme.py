@@ -32,13 +32,13 @@ ENGLISH: Final = Language(
         "the same bytes."
     ),
     repeated=(
-        " We measured {count} runs, at least half an hour apart, and show their median, with any range in brackets. "
+        "We measured {count} runs, at least half an hour apart, and show their median, with any range in brackets. "
         "A ratio is our figure divided by etcd's in the same run. The last column has the median of those ratios, "
         "so it can differ from the quotient of the two columns."
     ),
     ratio="ratio",
     labels=(
-        "Single requests per second",
+        "Requests per second, not batched, 48 in flight",
         "Requests per second, in batches of 100",
         "One request at a time, median latency",
         "One request at a time, p99 latency",
@@ -48,9 +48,11 @@ ENGLISH: Final = Language(
     ),
     not_measured="not measured",
     slow_clients=(
-        "A leader that loses power closes no connections, so the outage is that of a paused leader. The outage that a "
-        "program sees also [depends on its client](docs/failover.md#outages-by-client). After a pause, our Python "
-        "WebSocket client resumes in {ours} s, an unmodified QuickFIX engine in {quickfix} s, and TqSdk in {tqsdk} s."
+        "For a leader that loses power, use the row for a paused leader: neither closes its connections, so the other "
+        "nodes must wait for a timeout. The outage that a program sees also "
+        "[depends on its client](docs/failover.md#outages-by-client). When the leader is paused, the outage lasts "
+        "{ours} s for our Python WebSocket client, {quickfix} s for an unmodified QuickFIX engine, and {tqsdk} s for "
+        "TqSdk."
     ),
 )
 CHINESE: Final = Language(
@@ -64,7 +66,7 @@ CHINESE: Final = Language(
     ),
     ratio="比值",
     labels=(
-        "每秒逐笔请求数",
+        "每秒请求数（不分批，48 笔在途）",
         "每秒请求数（每批 100 笔）",
         "一次只发一笔，延迟中位数",
         "一次只发一笔，p99 延迟",
@@ -74,9 +76,9 @@ CHINESE: Final = Language(
     ),
     not_measured="未测量",
     slow_clients=(
-        "主节点断电时不会关闭连接，因此中断时间与主节点被暂停时相同。"
-        "程序看到的中断时间还[取决于客户端](docs/failover.md#outages-by-client)：主节点被暂停后，"
-        "我们的 Python WebSocket 客户端 {ours} 秒恢复，原版 QuickFIX 为 {quickfix} 秒，原版 TqSdk 为 {tqsdk} 秒。"
+        "主节点断电的情况请看“主节点被暂停”一行：两者都不会关闭连接，其他节点只能等待超时。"
+        "程序看到的中断时间还[取决于客户端](docs/failover.md#outages-by-client)：主节点被暂停时，"
+        "我们的 Python WebSocket 客户端中断 {ours} 秒，原版 QuickFIX 为 {quickfix} 秒，原版 TqSdk 为 {tqsdk} 秒。"
     ),
 )
 
@@ -89,11 +91,12 @@ def sections(find: Find, runs: Mapping[str, Run]) -> dict[str, str]:
     for file_name, language in (("README.md", ENGLISH), ("README.zh.md", CHINESE)):
         introduction = language.introduction.format(hardware=hardware(machine), cores=cores, model=model)
         paragraphs = [
-            introduction + about_repeats(runs, language),
+            introduction,
             table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, runs, language)),
+            about_repeats(runs, language),
             *_slow_clients(find, language),
         ]
-        texts[file_name] = "\n\n".join(paragraphs) + "\n\n"
+        texts[file_name] = "\n\n".join(filter(None, paragraphs)) + "\n\n"
     return texts
 
 
