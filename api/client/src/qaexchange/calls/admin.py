@@ -166,7 +166,7 @@ class AdminCalls:
         """Freeze an account.
 
         `trading` blocks opening orders, and closing orders too unless `allow_close` is set. `withdraw` blocks
-        withdrawals. `full` blocks both trading and withdrawals.
+        withdrawals. `full` blocks trading, withdrawals and deposits.
         """
 
     @write("POST", "/admin/accounts/<account_id>/unfreeze")
