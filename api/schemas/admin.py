@@ -142,7 +142,7 @@ class FreezeAccount(Body, frozen=True, kw_only=True):
     """A request to freeze an account.
 
     A `trading` freeze blocks opening orders and modifications, and also closing orders unless `allow_close` is set. A
-    `withdraw` freeze blocks withdrawals. A `full` freeze does both.
+    `withdraw` freeze blocks withdrawals. A `full` freeze does both, and also blocks deposits.
     """
 
     freeze_type: FreezeName  # What to block: trading, withdrawals or both.
