@@ -32,9 +32,10 @@ ENGLISH: Final = Language(
         "the same bytes."
     ),
     repeated=(
-        "We measured {count} runs, at least half an hour apart, and show their median, with any range in brackets. "
-        "A ratio is our figure divided by etcd's in the same run. The last column has the median of those ratios, "
-        "so it can differ from the quotient of the two columns."
+        "We measured {count} runs, at least half an hour apart, and show their median. Brackets hold the lowest and "
+        "the highest run. The ratio is our figure divided by etcd's, so a higher ratio is better for a rate, and worse "
+        "for a time. We compute it for each run, so dividing the medians in the table can give a slightly different "
+        "number."
     ),
     ratio="ratio",
     labels=(
@@ -48,11 +49,11 @@ ENGLISH: Final = Language(
     ),
     not_measured="not measured",
     slow_clients=(
-        "For a leader that loses power, use the row for a paused leader: neither closes its connections, so the other "
-        "nodes must wait for a timeout. The outage that a program sees also "
-        "[depends on its client](docs/failover.md#outages-by-client). When the leader is paused, the outage lasts "
-        "{ours} s for our Python WebSocket client, {quickfix} s for an unmodified QuickFIX engine, and {tqsdk} s for "
-        "TqSdk."
+        "Each outage is the median of several failures. If the leader loses power, expect the outage of a paused "
+        "leader. In both cases its connections stay open, so the other nodes must wait for a timeout.\n\n"
+        "The outage that a program sees also [depends on its client](docs/failover.md#outages-by-client). When the "
+        "leader is paused, the outage lasts {ours} s for our Python WebSocket client, {quickfix} s for an unmodified "
+        "QuickFIX engine, and {tqsdk} s for TqSdk through the proxy on port 8100."
     ),
 )
 CHINESE: Final = Language(
@@ -61,8 +62,9 @@ CHINESE: Final = Language(
         "作为对照，基于 Raft 的键值存储 etcd 的集群存储同样的字节。"
     ),
     repeated=(
-        "我们测量了 {count} 次，各次至少相隔半小时；表中是中位数，括号内是范围。"
-        "比值是同一次测量中我们的数字除以 etcd 的数字。最后一列是这些比值的中位数，因此可能与两列之商不同。"
+        "我们测量了 {count} 次，各次至少相隔半小时；表中是中位数，括号内是最低值和最高值。"
+        "比值是我们的数字除以 etcd 的数字，因此速率的比值越高越好，时间的比值越低越好。"
+        "比值按每次测量分别计算，因此可能与表中两个中位数之商略有不同。"
     ),
     ratio="比值",
     labels=(
@@ -76,9 +78,11 @@ CHINESE: Final = Language(
     ),
     not_measured="未测量",
     slow_clients=(
-        "主节点断电的情况请看“主节点被暂停”一行：两者都不会关闭连接，其他节点只能等待超时。"
+        "每项中断时间都是多次故障的中位数。"
+        "主节点断电时的中断与被暂停时相同：两种情况下连接都不会关闭，其他节点只能等待超时。\n\n"
         "程序看到的中断时间还[取决于客户端](docs/failover.md#outages-by-client)：主节点被暂停时，"
-        "我们的 Python WebSocket 客户端中断 {ours} 秒，原版 QuickFIX 为 {quickfix} 秒，原版 TqSdk 为 {tqsdk} 秒。"
+        "我们的 Python WebSocket 客户端中断 {ours} 秒，原版 QuickFIX 为 {quickfix} 秒，"
+        "经过 8100 端口代理的 TqSdk 为 {tqsdk} 秒。"
     ),
 )
 

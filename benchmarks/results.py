@@ -281,6 +281,7 @@ _WITH_ETCD: Final = ("", "qaexchange", "etcd", "ratio")
 _HEADLINE: Final = (
     "Through the Python client, market makers rest and cancel orders, takers cross the spread, and all follow their "
     "fills and close positions. Rates count orders and cancels that a majority of three nodes has synced to disk. "
+    "The batches run for three minutes, and a node's peak memory includes the process that writes a snapshot. "
     "The 50 sockets have 400 requests in flight. Each table measures a lone order in a run of its own, so those "
     "figures differ."
 )

@@ -34,7 +34,9 @@ def machine() -> str:
         if line.startswith("model name"):
             model = line.partition(":")[2].strip()
             break
-    return f"{len(os.sched_getaffinity(0))} cores of {model}, load {load_average():.1f}"
+    count = len(os.sched_getaffinity(0))
+    cores = "1 core" if count == 1 else f"{count} cores"
+    return f"{cores} of {model}, load {load_average():.1f}"
 
 
 def load_average() -> float:

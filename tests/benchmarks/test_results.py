@@ -254,7 +254,7 @@ def test_the_page_puts_the_fixed_rates_beside_etcd_and_the_python_client(tmp_pat
     page = results.page()
     assert "| 2,000 per second, p99 | 2 ms | 4 ms | 0.50 |" in page
     assert "| 5,000 per second, p99.9 | 8 ms | 4 ms | 2.00 |" in page
-    assert "| The same, p99 | 30 ms |" in page
+    assert "| The same, p99 | 30 ms |" in page and page.count("| 30 ms |") == 1
     assert "etcd: 5,000 per second offered: 7 REFUSED." in page and page.count("REFUSED") == 1
 
 

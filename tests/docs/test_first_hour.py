@@ -43,7 +43,8 @@ def test_the_readme_and_the_guides_work_in_order(tmp_path, qaexchange):
         retried = programs_in(page("docs/failover.md"))
         assert [printed.strip() for printed in reader.run("failover", "twice", retried * 2)] == ["Filled"] * 2
         reader.run("administration", "day", steps_in(page("docs/administration.md")))
-        placed, rejected, batch, *_ = reader.run("client", "guide", programs_in(page("api/client/README.md")))
+        first, *others = programs_in(page("api/client/README.md"))
+        _, placed, rejected, batch, *_ = reader.run("client", "guide", [first, first, *others])
         assert placed.startswith("Accepted")
         assert rejected.startswith("INSUFFICIENT_FUNDS")
         assert batch.count("Accepted") == 2
