@@ -35,6 +35,7 @@ class Report(msgspec.Struct):
     left_out: list[LeftOut] = []
     notes: dict[str, list[str]] = {}  # what the reader concluded or changed -> the contracts or files it concerns
     repaired: list[LeftOut] = []  # rows that were changed and kept
+    note_days: dict[str, list[str]] = {}  # a note -> the days it concerns, such as "SHFE.ru1901 on 20181009"
 
     def leave_out(self, reason: str, rows: int, file: str, line: int) -> None:
         _count(self.left_out, LeftOut(reason, rows, file, line))
@@ -51,11 +52,22 @@ class Report(msgspec.Struct):
         for text, subjects in other.notes.items():
             for subject in subjects:
                 self.note(text, subject)
+        for text, days in other.note_days.items():
+            known = self.note_days.get(text, [])
+            self.note_days[text] = list(dict.fromkeys([*known, *days]))
 
     def note(self, text: str, subject: str) -> None:
         subjects = self.notes.setdefault(text, [])
         if subject not in subjects:
             subjects.append(subject)
+
+    def note_day(self, text: str, instrument_id: str, trading_day: str) -> None:
+        """Add a note on one day of a contract. `notes` gets only the contract, because scripts match its id there."""
+        self.note(text, instrument_id)
+        days = self.note_days.setdefault(text, [])
+        day = f"{instrument_id} on {trading_day}"
+        if day not in days:
+            days.append(day)
 
     def findings(self) -> Iterator[str]:
         """Yield a message for each reason for which rows were skipped or repaired, and then the notes on the files."""
@@ -63,7 +75,7 @@ class Report(msgspec.Struct):
             for one in counts:
                 rows = "1 row" if one.rows == 1 else f"{one.rows:,} rows"
                 yield f"{verb} {rows}: {one.reason} (first in {one.file}, line {one.line})"
-        for note, subjects in self.notes.items():
+        for note, subjects in (self.notes | self.note_days).items():
             more = f" and {len(subjects) - NAMES_SHOWN} more" if len(subjects) > NAMES_SHOWN else ""
             yield f"{', '.join(subjects[:NAMES_SHOWN])}{more}: {note}"
 

@@ -285,9 +285,10 @@ def _summarize(source: DayRows, facts: dict[str, Any], prices: dict[str, int], *
     levels = [int(name[-1]) for name in BOOK_PRICES if name in source.rows.columns]
     depth = max(levels) if facts["deep"] else min(len(levels), 1)
     if earlier:
-        source.report.note(
+        source.report.note_day(
             "a day begins in mid-session, so the volume of its first row is not counted as trades",
-            f"{source.day.contract.instrument_id} on {source.day.trading_day}",
+            source.day.contract.instrument_id,
+            source.day.trading_day,
         )
     if not facts["volume"]:
         if "volume" not in source.rows.columns:

@@ -101,6 +101,8 @@ def test_a_day_that_lacks_its_night_is_named(read):
     rows = ["TA2301,2022-04-07 09:00:01,5900,600", "TA2301,2022-04-07 09:00:02,5902,1000"]
     found, _ = read("\n".join(["symbol,datetime,last,total_volume", *rows]))
     assert "CZCE.TA301 on 20220407: a day begins in mid-session" in "".join(found.report.findings())
+    subjects = [subjects for text, subjects in found.report.notes.items() if "mid-session" in text]
+    assert subjects == [["CZCE.TA301"]], "scripts match the contract's id in `market inspect --json`"
 
 
 @pytest.mark.parametrize(
