@@ -61,7 +61,7 @@ class Report(msgspec.Struct):
         if subject not in subjects:
             subjects.append(subject)
 
-    def note_day(self, text: str, instrument_id: str, trading_day: str) -> None:
+    def note_day(self, text: str, instrument_id: str, trading_day: int) -> None:
         """Add a note on one day of a contract. `notes` gets only the contract, because scripts match its id there."""
         self.note(text, instrument_id)
         days = self.note_days.setdefault(text, [])
