@@ -22,6 +22,7 @@ from benchmarks.run import Run
 REPEATED: Final = ("headline", "alternatives", "failover", "hung_disk")
 APART: Final = timedelta(minutes=30)  # from the end of one run to the start of the next
 PARTS: Final = 3
+ORDER_MIX: Final = "100 requests include"  # starts a note that varies a little between runs; the page shows the last
 
 
 def parts(names: list[str]) -> list[list[str]]:
@@ -82,7 +83,9 @@ def notes(saved: Run, figure: Figure) -> str:
     """Join a figure's notes from all runs, so that the errors of an earlier run are published with its value."""
     measured = [other for run in saved.all_runs for other in run.report.figures if other.name == figure.name]
     remarks = [remark for other in measured for remark in other.note.split("; ") if remark]
-    return "; ".join(dict.fromkeys(remarks))
+    mixes = [remark for remark in remarks if remark.startswith(ORDER_MIX)]
+    problems = [remark for remark in remarks if remark not in mixes]
+    return "; ".join(dict.fromkeys([*mixes[-1:], *problems]))
 
 
 def ratio(saved: Run, row: Row) -> str:

@@ -10,6 +10,7 @@ from typing import Final
 
 from benchmarks.headline.load import USERS, Sample
 from benchmarks.headline.rounds import Measurements
+from benchmarks.repeats import ORDER_MIX
 from benchmarks.report import Figure
 
 WINDOW_S: Final = 10
@@ -41,9 +42,7 @@ def mix(sample: Sample) -> str:
     """Describe what the requests of a sample were."""
     counts = Counter(sample.counts)
     cancels, closes, fills = (100 * counts[what] / counts["requests"] for what in ("cancels", "closes", "fills"))
-    return (
-        f"100 requests include {cancels:.0f} cancels and {closes:.0f} closing orders, and cause {fills / 2:.0f} trades"
-    )
+    return f"{ORDER_MIX} {cancels:.0f} cancels and {closes:.0f} closing orders, and cause {fills / 2:.0f} trades"
 
 
 def figures(ours: Measurements, theirs: Measurements | None, release: str) -> Iterator[Figure]:

@@ -160,6 +160,13 @@ def test_an_election_in_an_earlier_headline_run_stays_on_the_page(tmp_path: Path
     assert "and cause 14 trades; 2 × elections." in Results(tmp_path).page()
 
 
+def test_the_page_shows_the_order_mix_of_the_last_run_only(tmp_path: Path) -> None:
+    for cancels in (32, 33):
+        figure = Figure("batches of 100", 30_000, "per s", note=f"100 requests include {cancels} cancels")
+        Results(tmp_path).save(made("headline", Report("", [figure])))
+    assert "* Batches of 100: 100 requests include 33 cancels." in Results(tmp_path).page()
+
+
 def test_the_page_opens_with_the_main_figures_and_says_at_which_load_orders_failed(tmp_path: Path) -> None:
     results = Results(tmp_path)
     results.save(headline())
