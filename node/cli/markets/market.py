@@ -267,7 +267,7 @@ def create(
     ] = None,
 ) -> Any:
     """List a new instrument, which can be traded at once. Omitted terms come from the built-in product
-    specifications, but it has an expiry day and price limits only if you give them.
+    specifications and from your changes to the product. The specifications give it no expiry day or price limits.
     """
     return client.list_instrument(instrument, pre_settlement, price_band_rate=band, **_terms(term))
 
