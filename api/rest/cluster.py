@@ -171,6 +171,7 @@ async def cluster(call: Call) -> Result:
             "in_sync": status.in_sync,
             "stalls": stalls(status),
             "keeps_up": status.keeps_up,
+            "caught_up": status.caught_up,
             "election_min_ms": status.election_min_ms,
             "majority_round_trip_ms": status.majority_round_trip_ms,
             "leaders_api_closed": is_leaders_api_closed(status),

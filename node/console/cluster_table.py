@@ -12,13 +12,13 @@ from api.monitoring.problems import CLOCK_WARN_MS as CLOCK_WARN_MS
 from api.monitoring.problems import describe
 from node.console.tables import Columns
 from node.observability.cluster_status import (
-    WHOLE,
     NodeView,
     Overview,
     PollResult,
     compilation_status,
     explain,
     releases,
+    sync_status,
 )
 from node.observability.distances import round_trips, slowdowns
 from node.observability.node_problems import problems_of
@@ -44,8 +44,7 @@ def live_panel(overview: Overview, dead: Mapping[str, str], below: Sequence[str]
 
 
 def _facts(overview: Overview) -> list[str]:
-    whole = WHOLE if overview.is_whole else ""
-    return [whole, round_trips(overview), releases(overview), *compilation_status(overview)]
+    return [sync_status(overview), round_trips(overview), releases(overview), *compilation_status(overview)]
 
 
 def _dim(lines: Sequence[str]) -> list[Text]:

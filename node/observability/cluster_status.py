@@ -32,6 +32,7 @@ from storage.release import release_order
 RESPONSE_BYTES_MAX: Final = 1_048_576
 INDEXES_REMEMBERED_MAX: Final = 4_096
 _NO_ANSWER: Final = "no answer within"
+_BAD_STATUS: Final = "GET /api/cluster returned status"
 WHOLE: Final = "every voter is in sync"  # the runbooks wait for these words
 
 
@@ -119,6 +120,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     problems: tuple[Problem, ...] | None = None  # None before release 0.16.0
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
     processed_index: int = 0  # like `applied_index`, but it counts entries without commands; 0 before release 0.18.0
+    caught_up: bool = True  # it has applied the committed log since its start; not reported before release 0.19.0
 
 
 class _Response(msgspec.Struct, frozen=True):
@@ -143,6 +145,13 @@ class PollResult:
     @property
     def timed_out(self) -> bool:
         return self.problem.startswith(_NO_ANSWER)
+
+    @property
+    def is_starting(self) -> bool:
+        """True if the node is still loading or replaying its log. While it loads, its API responds with 503."""
+        if self.view is None:
+            return self.problem == f"{_BAD_STATUS} 503"
+        return not self.view.caught_up
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,14 +204,21 @@ class Overview:
 
     @property
     def is_whole(self) -> bool:
-        """True if the cluster commits, the leader counts every voter, and each could connect again."""
+        """True if the cluster commits, the leader counts every voter, and each has started and could connect again."""
         leader = self.leader
-        if leader is None or not self.can_commit or self.member_faults:
+        if leader is None or not self.can_commit or self.member_faults or self.starting_voters:
             return False
         if any((view.certificate_days_left or 0) < 0 for view in self.views if view.node in self.voters):
             return False  # its links last only until they next close
         counted = leader.reachable if leader.in_sync is None else leader.in_sync
         return counted == sum(member.voter for member in leader.members)
+
+    @property
+    def starting_voters(self) -> list[str]:
+        """Return the voters that have not caught up since their start. The leader counts such a voter as soon as it
+        has the entries on disk, but while it replays them it may answer too late to keep a majority.
+        """
+        return [result.node.name for result in self.results if result.node.name in self.voters and result.is_starting]
 
     @property
     def non_members(self) -> set[str]:
@@ -452,7 +468,7 @@ def _result(config: ClusterConfig, node: NodeConfig, status: int, body: bytes, p
     if problem:
         return PollResult(node, None, problem)
     if status != 200:
-        return PollResult(node, None, f"GET /api/cluster returned status {status}")
+        return PollResult(node, None, f"{_BAD_STATUS} {status}")
     try:
         view = _decode(body).data
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
@@ -469,6 +485,15 @@ def _result(config: ClusterConfig, node: NodeConfig, status: int, body: bytes, p
 def config_warnings(overview: Overview) -> list[str]:
     """Return the nodes' warnings about edits of `cluster.toml` that had no effect, each once."""
     return list(dict.fromkeys(text for view in overview.views for text in view.config_warnings))
+
+
+def sync_status(overview: Overview) -> str:
+    """Say that every voter is in sync, or name the voters that are still starting. Otherwise return ""."""
+    if overview.is_whole:
+        return WHOLE
+    if overview.can_commit and overview.starting_voters:
+        return f"still catching up after a start: {', '.join(overview.starting_voters)}"
+    return ""
 
 
 def explain(overview: Overview) -> str:

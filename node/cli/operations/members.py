@@ -19,7 +19,7 @@ from node.cli.credentials import connected
 from node.cli.operations import local_disk
 from node.config.loader import ClusterConfig, load_config
 from node.console.screen import console, print_json
-from node.observability.cluster_status import WHOLE, MemberView, NodeView, look_once
+from node.observability.cluster_status import MemberView, NodeView, look_once, sync_status
 from node.security import client_tls
 from node.tasks.health.member_versions import MemberVersions
 from qaexchange.errors import ClientError
@@ -52,8 +52,8 @@ def show(path: Path | None, *, as_json: bool) -> None:
     titles = ["node", "", "Raft", "API", "disk", "lag"]
     console().print(Columns(titles, rows, right=[5], spare={4: 1}))
     typer.echo(view.quorum_text)
-    if overview.is_whole:
-        typer.echo(WHOLE)
+    if in_sync := sync_status(overview):
+        typer.echo(in_sync)
     if not (view.can_commit or view.sheds):
         typer.echo(f"cannot commit: {'; '.join(view.hindrances)}")
     for member in view.members:

@@ -33,8 +33,10 @@ async def test_a_restarted_follower_is_healthy_before_it_has_caught_up(tmp_path,
                 await trio.sleep(0.01)
             behind = await follower.get("/health/caught-up")
             assert (behind.status_code, f"is catching up with {leader.name}" in behind.text) == (503, True)
+            assert (await follower.get("/api/cluster")).json()["data"]["caught_up"] is False
             assert (await leading.get("/health/caught-up")).status_code == 200
             held.clear()
             while (await follower.get("/health/caught-up")).status_code != 200:  # noqa: ASYNC110
                 await trio.sleep(0.01)
+            assert (await follower.get("/api/cluster")).json()["data"]["caught_up"] is True
             assert len(cluster.nodes[name].machine.users) == len(leader.machine.users)

@@ -78,6 +78,25 @@ def test_a_cluster_with_an_expired_peer_certificate_is_not_called_in_sync():
     assert not overview(leader, view("n2"), view("n3", certificate_days_left=-1)).is_whole
 
 
+def test_a_voter_that_is_still_starting_is_not_called_in_sync():
+    members = tuple(MemberView(name=node.name, raft="", api_url="", connected=True) for node in NODES)
+    leader = replace(LEADER, members=members, in_sync=3)
+    for starting in (view("n3", caught_up=False), "GET /api/cluster returned status 503"):
+        lines = shown(status_panel(overview(leader, view("n2"), starting)))
+        assert "every voter is in sync" not in lines
+        assert "still catching up after a start: n3" in lines
+    for not_known in (view("n3"), "no answer within 2 s"):  # a node of 0.18.0, or one behind a firewall
+        assert "every voter is in sync" in shown(status_panel(overview(leader, view("n2"), not_known)))
+
+
+def test_a_learner_that_is_still_starting_does_not_delay_the_voters():
+    members = tuple(
+        MemberView(name=node.name, raft="", api_url="", connected=True, voter=node.name != "n3") for node in NODES
+    )
+    leader = replace(LEADER, members=members, membership_version=2, in_sync=2)
+    assert overview(leader, view("n2"), view("n3", caught_up=False)).is_whole
+
+
 def test_cluster_can_commit_if_its_leader_can():
     assert overview(LEADER, view("n2"), "not running").can_commit
     assert explain(overview(LEADER, view("n2"), view("n3"))) == "n1 leads term 3; 2 of 3 needed; can lose 1 more"

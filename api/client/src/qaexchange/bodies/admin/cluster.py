@@ -210,6 +210,7 @@ class ClusterStatus(msgspec.Struct, metaclass=Wrappable):
     settings: dict[str, str] = {}  # a checksum of each setting that must be the same on all nodes
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
     processed_index: int = 0  # like `applied_index`, but it also counts entries without commands, such as an election's
+    caught_up: bool = True  # this node can commit, or has applied its leader's committed log once since its start
 
 
 class Election(msgspec.Struct, frozen=True):
