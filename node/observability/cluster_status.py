@@ -32,7 +32,7 @@ from storage.release import release_order
 RESPONSE_BYTES_MAX: Final = 1_048_576
 INDEXES_REMEMBERED_MAX: Final = 4_096
 _NO_ANSWER: Final = "no answer within"
-_BAD_STATUS: Final = "GET /api/cluster returned status"
+LOADING: Final = "is starting: loading its latest snapshot and its log"  # what a node's API says until it serves
 WHOLE: Final = "every voter is in sync"  # the runbooks wait for these words
 
 
@@ -120,6 +120,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     problems: tuple[Problem, ...] | None = None  # None before release 0.16.0
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
     processed_index: int = 0  # like `applied_index`, but it counts entries without commands; 0 before release 0.18.0
+    durable_index: int = 0  # the last log entry on its disk
     caught_up: bool = True  # it has applied the committed log since its start; not reported before release 0.19.0
 
 
@@ -141,6 +142,7 @@ class PollResult:
     node: NodeConfig
     view: NodeView | None
     problem: str = ""
+    is_loading: bool = False  # its API has said so
 
     @property
     def timed_out(self) -> bool:
@@ -148,10 +150,11 @@ class PollResult:
 
     @property
     def is_starting(self) -> bool:
-        """True if the node is still loading or replaying its log. While it loads, its API responds with 503."""
+        """True if the node is still loading or replaying its log."""
         if self.view is None:
-            return self.problem == f"{_BAD_STATUS} 503"
-        return not self.view.caught_up
+            return self.is_loading
+        # Under steady load, a follower with a slow disk never catches up, although it applies all that it has synced.
+        return not self.view.caught_up and self.view.processed_index < self.view.durable_index
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,7 +218,7 @@ class Overview:
 
     @property
     def starting_voters(self) -> list[str]:
-        """Return the voters that have not caught up since their start. The leader counts such a voter as soon as it
+        """Return the voters that are still loading or replaying their log. The leader counts a voter as soon as it
         has the entries on disk, but while it replays them it may answer too late to keep a majority.
         """
         return [result.node.name for result in self.results if result.node.name in self.voters and result.is_starting]
@@ -468,7 +471,7 @@ def _result(config: ClusterConfig, node: NodeConfig, status: int, body: bytes, p
     if problem:
         return PollResult(node, None, problem)
     if status != 200:
-        return PollResult(node, None, f"{_BAD_STATUS} {status}")
+        return PollResult(node, None, f"GET /api/cluster returned status {status}", LOADING.encode() in body)
     try:
         view = _decode(body).data
     except (msgspec.DecodeError, UnicodeDecodeError) as error:

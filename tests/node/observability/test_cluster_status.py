@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from io import StringIO
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
+import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
@@ -14,12 +16,14 @@ from node.config.loader import Address, NodeConfig
 from node.console.cluster_table import cluster_table, live_panel, plain_line, status_panel
 from node.observability.cluster_status import (
     INDEXES_REMEMBERED_MAX,
+    LOADING,
     DivergenceDetector,
     HashMismatch,
     MemberView,
     NodeView,
     Overview,
     PollResult,
+    _result,
     explain,
     releases,
 )
@@ -78,15 +82,26 @@ def test_a_cluster_with_an_expired_peer_certificate_is_not_called_in_sync():
     assert not overview(leader, view("n2"), view("n3", certificate_days_left=-1)).is_whole
 
 
-def test_a_voter_that_is_still_starting_is_not_called_in_sync():
+REPLAYING = {"caught_up": False, "processed_index": 4, "durable_index": 10}
+
+
+@pytest.mark.parametrize(
+    ("status", "answer", "is_starting"),
+    [
+        (200, {"data": view("n3", **REPLAYING)}, True),
+        (503, {"error": {"message": f"n3 {LOADING}"}}, True),
+        (200, {"data": view("n3", processed_index=9, durable_index=10)}, False),  # it caught up earlier
+        (200, {"data": view("n3", caught_up=False, processed_index=9, durable_index=9)}, False),  # a slow disk
+        (503, {"error": {"message": "too many connections"}}, False),
+    ],
+)
+def test_a_voter_is_in_sync_only_once_it_has_replayed_its_log(status, answer, is_starting):
     members = tuple(MemberView(name=node.name, raft="", api_url="", connected=True) for node in NODES)
-    leader = replace(LEADER, members=members, in_sync=3)
-    for starting in (view("n3", caught_up=False), "GET /api/cluster returned status 503"):
-        lines = shown(status_panel(overview(leader, view("n2"), starting)))
-        assert "every voter is in sync" not in lines
-        assert "still catching up after a start: n3" in lines
-    for not_known in (view("n3"), "no answer within 2 s"):  # a node of 0.18.0, or one behind a firewall
-        assert "every voter is in sync" in shown(status_panel(overview(leader, view("n2"), not_known)))
+    others = overview(replace(LEADER, members=members, in_sync=3), view("n2"), "").results[:2]
+    third = _result(SimpleNamespace(id="t"), NODES[2], status, msgspec.json.encode(answer), "")
+    lines = shown(status_panel(Overview((*others, third))))
+    assert ("every voter is in sync" in lines) is not is_starting
+    assert ("still catching up after a start: n3" in lines) is is_starting
 
 
 def test_a_learner_that_is_still_starting_does_not_delay_the_voters():
@@ -94,7 +109,7 @@ def test_a_learner_that_is_still_starting_does_not_delay_the_voters():
         MemberView(name=node.name, raft="", api_url="", connected=True, voter=node.name != "n3") for node in NODES
     )
     leader = replace(LEADER, members=members, membership_version=2, in_sync=2)
-    assert overview(leader, view("n2"), view("n3", caught_up=False)).is_whole
+    assert overview(leader, view("n2"), view("n3", **REPLAYING)).is_whole
 
 
 def test_cluster_can_commit_if_its_leader_can():
