@@ -363,7 +363,7 @@ def test_a_failed_save_warns_once_and_the_stop_still_works(tmp_path, monkeypatch
 
 
 def test_the_trailing_stop_of_the_guide_never_moves_back_at_a_restart():
-    guide = (Path(__file__).parents[3] / "docs/backtest.md").read_text("utf-8")
+    guide = (Path(__file__).parents[3] / "docs/running-strategies.md").read_text("utf-8")
     (program,) = re.findall(r"# trailing.py\n(.*?)```", guide, re.DOTALL)
     names = {"__name__": "trailing"}
     exec(program.replace('"rb"', '"ru"'), names)

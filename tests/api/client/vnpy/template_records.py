@@ -1,6 +1,6 @@
 """A random template gets the same callbacks from vn.py's backtesters and from ours. `test_vnpy.py` runs this file.
 
-Each allowance here is a row of the table in docs/backtest.md.
+Each allowance here is a row of the tables in docs/backtest.md.
 """
 
 import random
