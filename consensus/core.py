@@ -112,6 +112,8 @@ class Core:
         self._tick_wanted = False  # an entry may be ready to commit or to apply
         # lets the replica send messages and start a sync before results are delivered
         self.send_early: Callable[[], None] = lambda: None
+        # lets the replica put other work before a follower's next entry; True ends the step's applying
+        self.offer_pause: Callable[[], bool] = lambda: False
         self.screen: Callable[[list[bytes]], list[bytes]] | None = None  # see `Replica.screen`
         self._patience_s = config.election_max_ms / 1000
         self._min_s = config.election_min_ms / 1000
@@ -190,6 +192,7 @@ class Core:
         self.raft = Raft(
             config, journal, self.transport, self.elections, self._apply, now, sound[0].header.index if sound else 0
         )
+        self.raft.pauses_after = self._pauses_after
         self._giving_way = GivingWay(self, config, journal)
         self.transport.awaits_answers = self._awaits_answers
         self.transport.asked_to_transfer = self._transfer_for_follower
@@ -363,6 +366,12 @@ class Core:
         """
         if (due or self._follows is None) and self.raft.raftCommitIndex > self.raft.raftLastApplied:
             self._wake()
+
+    def _pauses_after(self, commands: int) -> bool:
+        """Return True if a steady follower should read new messages before it applies another entry. A client may be
+        waiting for its acknowledgement.
+        """
+        return self._follows is not None and self._pacing.may_pause(commands) and self.offer_pause()
 
     def snapshot_due(self) -> bool:
         return self.snapshots.due(self.raft.raftLastApplied)
@@ -543,6 +552,8 @@ class Core:
         """
         pacing = self._pacing
         pacing.begin_full_step(now)
+        if not self.raft.unfinished:
+            pacing.begin_applying(now)
         self._tick_wanted = False
         if self.elections.hears_leader(now):
             self.peer_set.clear_removal()

@@ -4,7 +4,7 @@ A full step does everything. Between two full steps, a steady cluster does less:
 
 * a busy leader takes short steps, which only append, commit and apply commands, and it gathers commands into entries;
 * an idle leader only sends heartbeats;
-* a follower applies committed entries lazily, in groups.
+* a follower applies committed entries lazily, in groups, and pauses for new messages.
 
 Raft's safety does not depend on any of these times. There is no I/O here, and times are in seconds of the caller's
 monotonic clock.
@@ -31,10 +31,13 @@ _STALL_MARGIN_S = 0.065  # slightly above the delay that counts as a stall (`rep
 # commit notice.
 _LAZY_S = 0.025  # while entries keep arriving, a follower applies them at this interval...
 _LAZY_BYTES = 16_384  # ...or when this many bytes have arrived
+_PAUSES_S = 0.02  # a follower pauses for new messages only this long after it began to apply a group...
+_PAUSE_COMMANDS = 10  # ...and only after an entry with fewer commands, because a busy cluster needs the throughput
 _GATHER_S = 0.002  # commands wait this long for the entry before them to commit...
 _GATHER_MAX_S = 0.012  # ...or up to this long on a busy leader...
 _GATHER_COMMANDS = 100  # ...unless there are this many
 _GATHER_FACTOR = 3  # the wait of a busy leader, as a multiple of the time that it last spent applying entries
+_FEW_COMMANDS = 3  # with at most this many commands queued or in flight, a leader has time for an entry each
 _BUSY_COMMANDS = 10  # while a leader applies this many commands, more have probably arrived...
 _READ_S = 0.001  # ...and it waits at most this long to read them
 
@@ -64,6 +67,7 @@ class Pacing:
         self._gather_s = _GATHER_S
         self._reads_first = False  # the next entry waits for the requests that arrived during this step
         self._unapplied_bytes = 0
+        self._pauses_until = NEVER
         self.round_trip_s = 0.0  # the usual one to a majority, while this node leads
 
     # Which kind of step runs.
@@ -168,9 +172,10 @@ class Pacing:
         """Return the time at which to append the queued commands to the Raft log. Return `NOT_DUE` if none are queued,
         or if they must wait for an earlier entry to commit.
 
-        An entry costs as much as a dozen commands, on every node. So a few commands wait briefly for more while an
-        earlier entry is in flight, as in Nagle's algorithm. They also wait for the requests that arrived while the
-        leader was applying entries, which would otherwise need an entry of their own a moment later.
+        An entry costs as much as a dozen commands, on every node. So commands wait briefly for more while an earlier
+        entry is in flight, as in Nagle's algorithm, unless the leader has only a few. They also wait for the requests
+        that arrived while the leader was applying entries, which would otherwise need an entry of their own a moment
+        later.
         """
         batch = self._batch
         if not batch.queued or batch.in_flight >= self._config.entries_in_flight_max:
@@ -181,7 +186,9 @@ class Pacing:
             return AT_ONCE
         if self._reads_first:
             return self._clock() + _READ_S
-        return self._appended_at + self._gather_s if batch.in_flight else AT_ONCE
+        if not batch.in_flight or batch.waiting <= _FEW_COMMANDS:
+            return AT_ONCE
+        return self._appended_at + self._gather_s
 
     def spaced_at(self) -> float:
         """Return the earliest time for the next entry over a long link, where entries are spread over the round trip.
@@ -210,3 +217,14 @@ class Pacing:
 
     def has_enough_to_apply(self) -> bool:
         return self._unapplied_bytes >= _LAZY_BYTES
+
+    def begin_applying(self, now: float) -> None:
+        """Record that a step begins, and that the one before it applied every entry that it could."""
+        self._pauses_until = now + _PAUSES_S
+
+    def may_pause(self, commands: int) -> bool:
+        """Return True if a follower that has just applied an entry of `commands` may leave the rest for its next step.
+
+        The time limit makes it catch up even if new messages never stop.
+        """
+        return commands < _PAUSE_COMMANDS and self._clock() < self._pauses_until

@@ -125,6 +125,7 @@ class Process:
             self._checks.refused_to_start(self.name, str(error), self.ruined)
             return
         self.node = node
+        node.core.offer_pause = lambda: node.core.applied_index % 3 == 0  # as if a message had arrived
         self._log(f"starts: term {node.core.raft.term}, log to {node.journal.last_index}")
         self._checks.started(self.name, self.ruined)
         node.core.add_role_listener(self._on_role)

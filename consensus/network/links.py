@@ -18,6 +18,7 @@ import random
 import socket
 import ssl
 import struct
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -69,6 +70,7 @@ class _Incoming:
     socket: socket.socket
     incarnation: int
     link: int
+    has_input: Callable[[int], object]
 
 
 class Links:
@@ -170,6 +172,10 @@ class Links:
                 link.abort()
             elif link.outbox.size or link.outbox.overfull:
                 link.flush()
+
+    def has_input(self) -> bool:
+        """Return True if a peer's message waits to be read. Only Linux can tell."""
+        return sys.platform == "linux" and any(incoming.has_input(0) for incoming in self._incoming.values())
 
     # Outgoing.
 
@@ -413,7 +419,7 @@ class Links:
             self._hung_up[hello.sender] = old.incarnation
             trio.lowlevel.notify_closing(old.socket)
             old.socket.close()
-        self._incoming[hello.sender] = _Incoming(peer, sock, hello.incarnation, hello.link)
+        self._incoming[hello.sender] = _Incoming(peer, sock, hello.incarnation, hello.link, input_check(sock))
         return peer
 
     def _reset_if_unheard(self, peer: Peer, hello: Hello) -> None:

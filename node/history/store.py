@@ -2,8 +2,8 @@
 
 `observe` only queues the entry. A task has the rows built (`node.history.pipeline`) in time slices of `SLICE_S`, so an
 acknowledgement never waits for the history. The task batches entries for `GATHER_S`, which is cheaper, unless a reader
-is waiting for them (`reached`). The rows go into the engine (`storage.engine.lsm`), whose maintenance thread writes
-them to disk.
+is waiting for them (`reached`). A small batch is built in slices of `SHORT_SLICE_S`, so that it delays no lone order.
+The rows go into the engine (`storage.engine.lsm`), whose maintenance thread writes them to disk.
 
 **Durability.** The history has no WAL of its own. It is derived from the Raft log, and the engine knows the last entry
 in its SSTables. After a crash, log replay rebuilds the rows that were in memory and skips the rest. Replay starts at a
@@ -30,6 +30,7 @@ from typing import Final
 
 import trio
 
+from consensus.cpu_sharing import CpuSharing
 from consensus.errors import Overloaded
 from node.exchange.events import Event
 from node.exchange.machine import Machine
@@ -50,6 +51,8 @@ from storage.keys import after
 
 BACKLOG_COMMANDS: Final = 20_000  # commands queued without rows yet: about 0.1 s of work
 SLICE_S: Final = 0.002
+SHORT_SLICE_S: Final = 0.00005
+SHORT_SLICES_FOR_S: Final = 0.02  # the rest of a batch gets full slices, so that a busy event loop cannot starve it
 GATHER_S: Final = 0.05
 AWAITED_GATHER_S: Final = 0.025  # while a consumer of the change feed waits, unless the node is busy
 BUSY_COMMANDS: Final = 50  # in the last batch; in steady flow, a command waits for only half a batch anyway
@@ -120,6 +123,7 @@ class History:
         self._quotes = quotes
         self._options = options or Options()
         self._rows = RowBuilder(candles)
+        self._cpu = CpuSharing()
         self._backlog_max = backlog_commands
         self._waiting = 0  # commands whose rows are not in the engine yet
         self._last_batch_commands = 0
@@ -255,9 +259,13 @@ class History:
 
         Return True if none are left, in which case the unfinished K-line bars are up to date.
         """
+        return self._build(until, publish=True)
+
+    def _build(self, until: Callable[[], bool], *, publish: bool = False) -> bool:
         try:
             done = self._rows.work(until)
-            self._collect()
+            if publish:
+                self._collect()
         except Exception as error:
             self._failed(error)  # rows may be missing now: `run` stops the node even if the caller carries on
             raise
@@ -312,12 +320,21 @@ class History:
                     await self._wanted.wait()
             finally:
                 self._gathering_since = None
-            if self._failure is not None:
-                raise self._failure
-            end = time.perf_counter() + SLICE_S
-            if self.drain(until=lambda end=end: time.perf_counter() >= end):  # type: ignore[misc]
+            await self._build_in_short_slices()
+            if self.drain(until=_after(SLICE_S)):
                 self._noted, self._wanted = trio.Event(), trio.Event()
             await trio.lowlevel.checkpoint()
+
+    async def _build_in_short_slices(self) -> None:
+        """Build the rows of a small batch, and let other tasks and processes run often. Raises StorageError."""
+        is_late = _after(SHORT_SLICES_FOR_S)
+        while self._failure is None and self._waiting < GATHERED_COMMANDS and not is_late():
+            if self._build(until=_after(SHORT_SLICE_S)):
+                break
+            self._cpu.yield_core()
+            await trio.lowlevel.checkpoint()
+        if self._failure is not None:
+            raise self._failure
 
     def _failed(self, error: Exception) -> None:
         self._failure = error
@@ -359,6 +376,12 @@ class History:
             self.check_archive()  # finds all lost files at once
             self.archive.mark_if_damaged(path)
         _log_damage(damage)
+
+
+def _after(seconds: float) -> Callable[[], bool]:
+    """Return a function that tells whether `seconds` have passed since this call."""
+    end = time.perf_counter() + seconds
+    return lambda: time.perf_counter() >= end
 
 
 def _log_damage(damage: DamagedHistory) -> None:

@@ -15,7 +15,7 @@ START = 100.0
 
 @pytest.fixture
 def batch():
-    return SimpleNamespace(queued=0, in_flight=0)
+    return SimpleNamespace(queued=0, in_flight=0, waiting=0)
 
 
 def paced(batch, election_min_ms=300):
@@ -86,10 +86,13 @@ def test_later_commits_do_not_postpone_the_commit_notice(leader):
     [
         pytest.param(0, 0, 0.0, inf, id="nothing is queued"),
         pytest.param(1, 0, 0.0, 0.0, id="idle leader"),
+        pytest.param(2, 1, 0.0, 0.0, id="a few commands"),
+        pytest.param(1, 3, 0.0, 0.002, id="more than a few with those in flight"),
         pytest.param(99, 1, 0.0, 0.002, id="behind an entry"),
         pytest.param(100, 1, 0.0, 0.0, id="enough commands"),
         pytest.param(100, 8, 0.0, inf, id="too many entries in flight"),
         pytest.param(1, 0, 0.08, 0.0, id="idle leader on a long link"),
+        pytest.param(1, 1, 0.08, 0.01, id="a few commands on a long link"),
         pytest.param(100, 1, 0.08, 0.01, id="spread over the round trip"),
         pytest.param(500, 1, 0.08, 0.0, id="full entry on a long link"),
     ],
@@ -98,6 +101,7 @@ def test_how_long_commands_are_gathered(leader, batch, queued, in_flight, round_
     leader.appended(START)
     batch.queued = queued
     batch.in_flight = in_flight
+    batch.waiting = queued + in_flight
     leader.round_trip_s = round_trip_s
     assert max(0.0, leader.gathered_at() - START) == pytest.approx(wait_s)
     assert leader.is_gathered(START) == (wait_s == 0)
@@ -106,14 +110,15 @@ def test_how_long_commands_are_gathered(leader, batch, queued, in_flight, round_
 
 @pytest.mark.parametrize(("took_s", "wait_s"), [(0.0001, 0.002), (0.002, 0.006), (1.0, 0.012)])
 def test_a_slow_leader_gathers_longer_up_to_a_limit(leader, batch, took_s, wait_s):
-    batch.queued = batch.in_flight = 1
+    batch.queued = batch.in_flight = 2
+    batch.waiting = 4
     leader.applied(1, took_s)
     leader.applied(0, 0.0)  # a step that applies nothing does not count
     assert leader.gathered_at() - START == pytest.approx(wait_s)
 
 
 def test_a_busy_leader_waits_for_new_requests_until_its_next_step(leader, batch):
-    batch.queued = 1
+    batch.queued = batch.waiting = 1
     leader.applied(10, 0.0001)
     assert leader.gathered_at() == START + 0.001 and leader.gathering_ends()
     leader.begin_step()

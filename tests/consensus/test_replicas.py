@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
 
+from consensus import pacing
 from consensus.errors import ConsensusError, NoQuorum, NotLeader, OutcomeUnknown, Overloaded
+from consensus.network.links import Links
 from consensus.ports import Receipt
 from tests.consensus.cluster import cluster, until
 
@@ -27,6 +30,21 @@ async def test_three_nodes_commit_in_order_exactly_once_with_one_digest(tmp_path
             assert machine.times == sorted(set(machine.times))
         assert [receipt.result for receipt in receipts] == list(range(250))
         assert receipts[-1].digest == nodes.machines["a"].digest()
+
+
+async def test_followers_that_pause_between_entries_apply_everything_in_order(tmp_path, monkeypatch):
+    has_input = mock.Mock(return_value=True)
+    monkeypatch.setattr(Links, "has_input", has_input)
+    monkeypatch.setattr(pacing, "_PAUSES_S", 100.0)
+    async with cluster(tmp_path) as nodes:
+        await nodes.start()
+        sent = []
+        while has_input.call_count < 20:
+            assert len(sent) < 5_000, "no follower paused"
+            sent.append(b"%d" % len(sent))
+            await nodes.submit(sent[-1])
+        await nodes.agree()
+        assert [machine.commands for machine in nodes.machines.values()] == [sent] * 3
 
 
 async def test_a_stopped_replica_keeps_its_members_for_the_requests_in_progress(tmp_path: Path) -> None:

@@ -122,13 +122,13 @@ def test_new_commands_do_not_postpone_the_fallback_to_all_followers(steady: Stea
     assert len(steady.outcomes) > 1
 
 
-def test_commands_behind_an_entry_in_flight_share_the_next_entry(steady: Steady) -> None:
+def test_three_commands_get_an_entry_each_and_those_behind_them_share_one(steady: Steady) -> None:
     before = steady.leader.journal.last_index
     for _ in range(10):
         steady.propose()
-    assert steady.leader.journal.last_index == before + 1
+    assert steady.leader.journal.last_index == before + 3
     steady.advance(0.0005)
-    assert steady.leader.journal.last_index == before + 2
+    assert steady.leader.journal.last_index == before + 4
 
 
 @pytest.mark.parametrize("more_arrive", [True, False])
@@ -168,7 +168,7 @@ def test_a_slow_leader_gathers_longer_but_not_without_limit(steady: Steady) -> N
     with mock.patch.object(steady.leader.machine, "apply", apply_slowly):
         steady.propose()
         steady.advance(0.0005)
-    steady.propose()
+    steady.propose(3)
     before = journal.last_index
     steady.propose()
     clock.seconds += 0.011
@@ -181,7 +181,7 @@ def test_a_slow_leader_gathers_longer_but_not_without_limit(steady: Steady) -> N
 
 def test_only_the_first_gathered_command_and_a_full_entry_wake_the_leader(steady: Steady) -> None:
     core = steady.leader.core
-    steady.propose()
+    steady.propose(3)
     with mock.patch.object(core, "_wake_driver") as wake:
         for _ in range(99):
             core.propose([b"x"], steady.outcomes.append, 5.0)
@@ -193,8 +193,9 @@ def test_only_the_first_gathered_command_and_a_full_entry_wake_the_leader(steady
 def test_commands_do_not_wait_for_a_distant_majority(steady: Steady) -> None:
     core: Core = steady.leader.core
     before = steady.leader.journal.last_index
+    steady.propose(3)
     steady.propose()
-    steady.propose()
+    assert steady.leader.journal.last_index == before + 1
     assert core.next_step() - steady.simulation.clock() <= 0.0021
     steady.simulation.clock.seconds = core.next_step()
     steady.leader.step()
@@ -242,3 +243,52 @@ def test_a_command_after_an_idle_heartbeat_commits_everywhere(steady: Steady) ->
         steady.advance(0.001)
         steady.advance(0.02)
         assert [len(node.machine.commands) for node in steady.followers] == [count, count]
+
+
+def follower_with_backlog(steady: Steady, entries: int, commands: int) -> SimNode:
+    """Return a follower that has synced committed entries, and has not applied them yet."""
+    follower = steady.followers[0]
+    with mock.patch.object(follower, "step"):
+        for _ in range(entries):
+            steady.propose(commands)
+            steady.advance(0.001)
+        steady.advance(HEARTBEAT_MS / 1000)
+    assert follower.core.raft.raftCommitIndex == follower.core.applied_index + entries
+    return follower
+
+
+@pytest.mark.parametrize(
+    ("commands", "has_input", "applied"),
+    [
+        pytest.param(1, True, 1, id="a message waits"),
+        pytest.param(1, False, 5, id="no message"),
+        pytest.param(10, True, 50, id="large entries"),
+    ],
+)
+def test_a_follower_pauses_between_small_entries_for_a_message(steady, commands, has_input, applied):
+    follower = follower_with_backlog(steady, 5, commands)
+    follower.core.offer_pause = lambda: has_input
+    follower.step()
+    assert len(follower.machine.commands) == applied
+    is_due_at_once = follower.core.next_step() <= steady.simulation.clock()
+    assert is_due_at_once == (applied == 1)
+
+
+def test_a_follower_catches_up_although_messages_never_stop(steady):
+    follower = follower_with_backlog(steady, 20, 1)
+    follower.core.offer_pause = lambda: True
+    applied = []
+    for _ in range(4):
+        follower.step()
+        applied.append(len(follower.machine.commands))
+        steady.simulation.clock.seconds += 0.008
+    assert applied == [1, 2, 3, 20]
+
+
+def test_a_leader_never_pauses_between_entries(steady):
+    steady.leader.core.offer_pause = mock.Mock(return_value=True)
+    for _ in range(3):
+        steady.propose()
+    steady.advance(0.001)
+    assert len(steady.outcomes) == 3
+    assert not steady.leader.core.offer_pause.called

@@ -7,6 +7,7 @@ import itertools
 import os
 import random
 import socket
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -168,6 +169,24 @@ async def test_a_failed_handshake_does_not_replace_the_existing_connection(tmp_p
             caller.close()
     assert side._incoming == {}
     assert transport.changes == [{"incoming": True}, {"incoming": False}]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+async def test_input_is_reported_from_its_arrival_until_it_is_read(tmp_path):
+    side, _, _ = linked(tmp_path)
+    ours, caller = pair()
+    with caller:
+        async with trio.open_nursery() as nursery:
+            caller.sendall(wire.encode_hello(Hello(side._config.cluster, "b", "a", 7, 1)))
+            nursery.start_soon(side._serve_incoming, ours)
+            await trio.testing.wait_all_tasks_blocked()
+            assert not side.has_input()
+            caller.sendall(b"\x01")
+            assert side.has_input()
+            await trio.testing.wait_all_tasks_blocked()
+            assert not side.has_input()
+            caller.close()
+    assert not side.has_input()
 
 
 async def test_a_listener_out_of_descriptors_backs_off_and_logs_once(

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from consensus.errors import Overloaded
 from node.exchange.machine import Machine
+from node.history import store
 from node.history.store import History, staggered_options
 from node.market.candles import Candles
 from node.market.quotes import Quotes
@@ -180,6 +182,59 @@ def test_backlog_rejects_commands_and_builds_rows_inline_at_twice_the_limit(
         pass
     assert site.history.overload() is None
     assert site.history.index == log[-1][0]
+
+
+async def turns_until_stored(site, entries):
+    """Apply entries, and return the history's index at each turn that another task gets while the rows are built."""
+    indexes = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(site.history.run)
+        site.apply(entries)
+        nursery.start_soon(site.history.reached, entries[-1][0])
+        while site.history.waiting:
+            indexes.append(site.history.index)
+            await trio.lowlevel.checkpoint()
+        nursery.cancel_scope.cancel()
+    return indexes
+
+
+@pytest.fixture
+def small_batch(monkeypatch):
+    """Fewer commands than end a batch. A short slice holds one entry, and a full slice all of them."""
+    monkeypatch.setattr(store, "SHORT_SLICE_S", 0.0)
+    monkeypatch.setattr(store, "SHORT_SLICES_FOR_S", 100.0)
+    monkeypatch.setattr(store, "SLICE_S", 100.0)
+    entries = run(21, 150)[1]
+    assert len(entries) > 15
+    monkeypatch.setattr(store, "GATHERED_COMMANDS", sum(len(commands) for _, _, commands in entries) + 1)
+    return entries
+
+
+async def test_other_tasks_run_within_a_small_batch_and_see_all_of_its_rows_or_none(tmp_path, small_batch, sites):
+    sites += [Site(tmp_path / "sliced" / "history"), Site(tmp_path / "whole" / "history")]
+    sliced, whole = sites
+    indexes = await turns_until_stored(sliced, small_batch)
+    assert len(indexes) >= len(small_batch) - 1
+    assert set(indexes) == {0}
+    whole.apply(small_batch)
+    assert sliced.rows() == whole.rows() != []
+
+
+@pytest.mark.parametrize("limit", ["GATHERED_COMMANDS", "SHORT_SLICES_FOR_S"])
+async def test_a_large_or_late_batch_gets_full_slices(tmp_path, small_batch, sites, monkeypatch, limit):
+    monkeypatch.setattr(store, limit, 0)
+    sites.append(Site(tmp_path))
+    assert len(await turns_until_stored(sites[0], small_batch)) < 10
+
+
+async def test_a_failure_between_short_slices_stops_the_task_and_stores_nothing(tmp_path, small_batch, sites):
+    sites.append(Site(tmp_path))
+    site = sites[0]
+    site.history._cpu = SimpleNamespace(yield_core=lambda: site.history._failed(OSError("the disk failed")))
+    site.apply(small_batch)
+    with pytest.raises(OSError, match="the disk failed"):
+        await site.history.run()
+    assert site.history.index == 0
 
 
 def test_neighbouring_nodes_flush_at_different_sizes() -> None:
