@@ -26,6 +26,7 @@ QUICK = {("./api/client",): CLIENT, ('"git+URL#subdirectory=api/client"',): CLIE
 LARGE = {  # hundreds of megabytes each
     ("'./api/client[vnpy]'",): GATEWAY,
     ("'.[vnpy]'",): f"{GATEWAY}; {EXCHANGE}",
+    ("'.[ctp]'",): f"import ziglang; {EXCHANGE}",
     ("-q -c constraints.txt .",): EXCHANGE,
     ("-c constraints.txt uv", "-c constraints.txt -e ."): EXCHANGE,
     ("-c constraints.txt uv", "-c constraints.txt ."): EXCHANGE,
