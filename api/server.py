@@ -24,8 +24,8 @@ from api.diff.market_data.symbols import ContractsFile
 from api.http.fast_path import FastPathServer
 from api.http.head import END_OF_HEAD, head_too_large
 from api.http.opening import HandshakeDetector
-from api.http.tls import ClientStream
-from api.http.unavailable import BACKLOG, send_error, service_unavailable
+from api.http.tls import ClientStream, send_error
+from api.http.unavailable import BACKLOG, service_unavailable
 from api.identity import login_watch
 from api.identity.attempt_limits import AttemptLimiter
 from api.identity.forwarded import ClientAddresses

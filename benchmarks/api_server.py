@@ -18,7 +18,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 import msgspec
@@ -29,6 +29,7 @@ from benchmarks.environment import cpu_seconds, surroundings
 from benchmarks.http_clients import http_clients
 from benchmarks.report import Figure, percentile, show
 from benchmarks.wire_load import (
+    ApiServer,
     Load,
     apart,
     connect,
@@ -59,25 +60,6 @@ NO_LIMITS = {
 # An IOC order, which leaves the book unchanged.
 PASSING = {"instrument_id": INSTRUMENT, "direction": "BUY", "offset": "OPEN", "volume": 1, "price": 69_000}
 PASSING |= {"time_condition": "IOC"}
-
-
-@dataclass
-class ApiServer:
-    """The API server under test, and a trader's credentials for it."""
-
-    port: int
-    pid: int
-    token: str
-    account_id: str
-
-    def http(self, method: str, path: str, body: object = None) -> bytes:
-        """Build one HTTP request."""
-        data = b"" if body is None else msgspec.json.encode(body)
-        head = (
-            f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{self.port}\r\nAuthorization: Bearer {self.token}\r\n"
-            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
-        )
-        return head.encode() + data
 
 
 def _connect_all(port: int, count: int, token: str = "") -> list[socket.socket]:

@@ -15,16 +15,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import cycle, islice
 from statistics import median
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from benchmarks.environment import tree_cpu_seconds
 from benchmarks.report import Figure
-from benchmarks.wire_load import RECEIVE_BYTES, connect, http_answers
-
-if TYPE_CHECKING:
-    from benchmarks.api_server import ApiServer
+from benchmarks.wire_load import RECEIVE_BYTES, ApiServer, connect, http_answers
 
 # The headers of each client's GET request, apart from Host and Authorization.
 OURS: Final = "our client"

@@ -11,7 +11,7 @@ import msgspec
 from benchmarks.wire_load import RECEIVE_BYTES, connect, frames, masked
 
 if TYPE_CHECKING:
-    from benchmarks.api_server import ApiServer
+    from benchmarks.wire_load import ApiServer
 
 INSTRUMENT = "SHFE.cu2701"
 CHANGES_PER_SECOND = 50

@@ -21,11 +21,11 @@ import httpx
 import trio
 
 from api.limits.defaults import METRICS_S
-from benchmarks.api_server import INSTRUMENT, ApiServer, started
+from benchmarks.api_server import INSTRUMENT, started
 from benchmarks.environment import surroundings
 from benchmarks.quotes import CHANGES_PER_SECOND, FIRST_BID, TICK, clear, raise_bids
 from benchmarks.report import Figure, percentile, show
-from benchmarks.wire_load import apart, many_files
+from benchmarks.wire_load import ApiServer, apart, many_files
 from qaexchange import BookMirror, SocketSettings, TrioClient
 
 MANY = 40  # enough clients to make the cost per client measurable

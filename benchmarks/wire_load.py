@@ -20,6 +20,7 @@ from functools import cache
 from itertools import cycle, islice
 from typing import Any
 
+import msgspec
 import trio
 
 RECEIVE_BYTES = 1 << 18
@@ -43,6 +44,25 @@ class Load:
     @property
     def per_second(self) -> float:
         return self.answers / self.seconds
+
+
+@dataclass
+class ApiServer:
+    """The API server under test, and a trader's credentials for it."""
+
+    port: int
+    pid: int
+    token: str
+    account_id: str
+
+    def http(self, method: str, path: str, body: object = None) -> bytes:
+        """Build one HTTP request."""
+        data = b"" if body is None else msgspec.json.encode(body)
+        head = (
+            f"{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{self.port}\r\nAuthorization: Bearer {self.token}\r\n"
+            f"Content-Type: application/json\r\nContent-Length: {len(data)}\r\n\r\n"
+        )
+        return head.encode() + data
 
 
 def http_answers(buffer: bytearray, refused: list[bytes]) -> int:

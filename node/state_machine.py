@@ -18,7 +18,7 @@ from node.exchange.levels.rules import LaterRelease
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
 from node.history.store import History
-from node.local import faults
+from node.local.node_faults import NodeFaults
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from node.market.summary import EntrySummary
@@ -55,7 +55,7 @@ class ExchangeStateMachine:
         quotes: Quotes,
         history: History,
         tracer: Tracer | SupervisedTracer | None = None,
-        injected: faults.NodeFaults | None = None,
+        injected: NodeFaults | None = None,
     ) -> None:
         self._injected = injected
         self._machine = machine

@@ -7,8 +7,8 @@ import trio
 from api.backend.queries import ForwardedFrom
 from api.http.head import END_OF_HEAD
 from api.http.leader_proxy import connect, tunnel
-from api.http.tls import ClientStream
-from api.http.unavailable import send_error, service_unavailable
+from api.http.tls import ClientStream, send_error
+from api.http.unavailable import service_unavailable
 from api.identity import forwarded
 from api.identity.client_address import client_behind
 from api.limits import files

@@ -10,15 +10,16 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
+from http import HTTPStatus
 from itertools import chain, repeat
 from typing import Final
 
 import trio
 
-from api.errors import Malformed
-from api.http.unavailable import send_error
-from api.limits.defaults import HANDSHAKE_TIMEOUT_S, HANDSHAKES_MAX
+from api.errors import ApiError, Malformed
+from api.limits.defaults import HANDSHAKE_TIMEOUT_S, HANDSHAKES_MAX, SEND_TIMEOUT_S
 from api.limits.pacing import pace, pace_new, readable
+from api.schemas.encoding import encode
 from consensus.network import system
 from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots
 from consensus.network.system import read_socket, write_socket
@@ -115,6 +116,27 @@ def send_at_once(stream: ClientStream, data: bytes) -> int:
         return 0
     except OSError as error:
         raise trio.BrokenResourceError(str(error)) from error
+
+
+async def send_error(stream: ClientStream, error: ApiError) -> None:
+    """Send `error` as an HTTP response without parsing the request. Give up after `SEND_TIMEOUT_S` seconds."""
+    body = encode({"success": False, "data": None, "error": error.body})
+    headers = {
+        "Content-Type": "application/json",
+        "X-Content-Type-Options": "nosniff",
+        "Content-Length": len(body),
+        "Connection": "close",
+    } | error.headers
+    head = f"HTTP/1.1 {error.status} {HTTPStatus(error.status).phrase}\r\n"
+    head += "".join(f"{name.lower()}: {value}\r\n" for name, value in headers.items()) + "\r\n"
+    with trio.move_on_after(SEND_TIMEOUT_S):
+        try:
+            await stream.send_all(head.encode("ascii") + body)
+            await stream.send_eof()
+            while await stream.receive_some():  # closing with unread input would reset the connection
+                pass
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            pass
 
 
 class Handshakes:

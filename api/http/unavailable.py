@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import trio
 
 from api.errors import SERVICE_UNAVAILABLE, ApiError, Unavailable
-from api.limits.defaults import SEND_TIMEOUT_S
-from api.schemas.encoding import encode
-
-if TYPE_CHECKING:
-    from api.http.tls import ClientStream, Handshakes
+from api.http.tls import Handshakes, send_error
 
 BACKLOG: Final = 4_096
 
@@ -48,24 +43,3 @@ async def serve_unavailable(
 def service_unavailable(reason: str) -> ApiError:
     """Return a 503 error with `Retry-After`. The request is unread, so it may repeat one that was executed."""
     return Unavailable(SERVICE_UNAVAILABLE, reason, outcome="unknown", retry="after_ms", headers={"Retry-After": "1"})
-
-
-async def send_error(stream: ClientStream, error: ApiError) -> None:
-    """Send `error` as an HTTP response without parsing the request. Give up after `SEND_TIMEOUT_S` seconds."""
-    body = encode({"success": False, "data": None, "error": error.body})
-    headers = {
-        "Content-Type": "application/json",
-        "X-Content-Type-Options": "nosniff",
-        "Content-Length": len(body),
-        "Connection": "close",
-    } | error.headers
-    head = f"HTTP/1.1 {error.status} {HTTPStatus(error.status).phrase}\r\n"
-    head += "".join(f"{name.lower()}: {value}\r\n" for name, value in headers.items()) + "\r\n"
-    with trio.move_on_after(SEND_TIMEOUT_S):
-        try:
-            await stream.send_all(head.encode("ascii") + body)
-            await stream.send_eof()
-            while await stream.receive_some():  # closing with unread input would reset the connection
-                pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass

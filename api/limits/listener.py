@@ -32,7 +32,7 @@ _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _EXHAUSTED_PAUSE_S: Final = 0.1
 _REMINDER_S: Final = 60.0
 
-# Every descriptor that a connection has had, for `node.local.faults`. The system reuses them, so the set stays small.
+# Every descriptor that a connection has had, for injected faults. The system reuses them, so the set stays small.
 DESCRIPTORS: Final[set[int]] = set()
 
 

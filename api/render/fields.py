@@ -28,7 +28,7 @@ from node.exchange.types import (
 from qaexchange.bodies.positions import Position
 
 if TYPE_CHECKING:
-    from api.render.objects import Listed, Number, OrderView
+    from api.render.types import Listed, Number, OrderView
 
 # The fields of an `OrderView`. Compiled code passes such a tuple without allocating it.
 OrderFields = tuple[

@@ -32,9 +32,9 @@ from api.render.fields import position_fields as position_fields
 from api.render.fields import price as price
 from api.render.fields import risk_ratio as risk_ratio
 from api.render.fields import trade_id as trade_id
+from api.render.types import Listed, Number, OrderView
 from consensus.ports import Receipt
 from node.exchange.admin.contests import ERASED
-from node.exchange.commands import Terms
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import AccountSettled, DaySettled, ExpiryClosed, TradeExecuted
 from node.exchange.execution.orders import Order
@@ -76,7 +76,6 @@ from node.terms.products import shipped
 from qaexchange.bodies import accounts, market, orders, positions, receipts, trades
 
 Level = tuple[int, int, int]  # price in ticks, lots, orders
-Number = Decimal  # the type that clients see; whole numbers are ints here, so JSON has no decimal point
 
 RISK_LEVELS: Final = tuple(level.name.lower() for level in RiskLevel)
 
@@ -100,25 +99,6 @@ INSTRUMENT_CLASSES: Final = tuple(kind.name.lower() for kind in InstrumentClass)
 
 def rate(units: int) -> Number:
     return Decimal(units) / RATE_SCALE if units % RATE_SCALE else units // RATE_SCALE  # type: ignore[return-value]
-
-
-class Listed(Protocol):
-    """The interface for reading an instrument's id and contract terms.
-
-    Both the exchange's own instruments and their copies in `api.backend.values` implement it.
-    """
-
-    @property
-    def instrument_id(self) -> str: ...
-
-    @property
-    def exchange(self) -> str: ...
-
-    @property
-    def tick_value(self) -> int: ...
-
-    @property
-    def terms(self) -> Terms: ...
 
 
 class Traded(Listed, Protocol):
@@ -164,34 +144,6 @@ def price_source(source: int) -> str | None:
 
 def receipt_body(receipt: Receipt) -> ReceiptBody:
     return ReceiptBody(receipt.index, receipt.time_ns, receipt.digest.hex())
-
-
-class OrderView(msgspec.Struct, frozen=True, gc=False):
-    """An immutable copy of an order at one log index. The fields are in the order of `queries.all_of_order`."""
-
-    order_id: int
-    client_order_id: str
-    account_id: str
-    user_id: str
-    instrument_id: str
-    tick_units: int
-    direction: int
-    offset: int
-    price_type: int
-    price_ticks: int
-    volume: int
-    left: int
-    filled_cost: int
-    time_condition: int
-    volume_condition: int
-    min_volume: int
-    post_only: bool
-    gtd_day: int
-    source: int
-    state: int
-    cancel_reason: int
-    insert_ns: int
-    update_ns: int
 
 
 def view(order: Order) -> OrderView:

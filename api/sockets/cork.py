@@ -7,10 +7,12 @@ responses one after the other.
 from __future__ import annotations
 
 import threading
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
-if TYPE_CHECKING:
-    from api.sockets.outbox import Outbox
+
+class Holder(Protocol):
+    def release(self) -> None:
+        """Send the writes that were held back."""
 
 
 class _Cork(threading.local):
@@ -18,7 +20,7 @@ class _Cork(threading.local):
     Do not await inside it.
     """
 
-    holders: list[Outbox] | None = None
+    holders: list[Holder] | None = None
 
     def __enter__(self) -> None:
         self.holders = []

@@ -11,8 +11,7 @@ from api.backend.queries import ForwardedFrom, Identify
 from api.errors import ORIGIN_REFUSED, ApiError, Forbidden, Malformed, Unauthenticated
 from api.http.origins import is_allowed_origin
 from api.http.socket_tunnel import tunnel_to_leader
-from api.http.tls import ClientStream
-from api.http.unavailable import send_error
+from api.http.tls import ClientStream, send_error
 from api.identity import forwarded
 from api.identity.client_address import client_behind
 from api.identity.principal import bearer

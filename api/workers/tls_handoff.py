@@ -18,8 +18,8 @@ from typing import Final
 
 import trio
 
-from api.http.tls import ClientStream, Handshakes, keep_alive
-from api.http.unavailable import send_error, service_unavailable
+from api.http.tls import ClientStream, Handshakes, keep_alive, send_error
+from api.http.unavailable import service_unavailable
 from api.limits.connections import Connections
 
 SECURED: Final = b"+"

@@ -33,8 +33,9 @@ from chaos.program.orders import CtpReader, FixReader, HttpReader, Reader
 from chaos.program.tap import Tap
 from chaos.tcp_proxy import LOOPBACK, OWN_SOURCE, TcpProxy
 from chaos.workload import Size
-from node.cli.trading import fix, tqsdk
+from node.cli.trading import fix
 from node.config.loader import ENVIRONMENT
+from node.local import tqsdk_settings
 from node.local.leader_proxy import LocalLeaderProxy
 from node.runtime import entropy
 from node.security.secrets import ADMIN_USERNAME
@@ -334,7 +335,7 @@ async def _addresses(harness: Harness, tap: Tap, nursery: trio.Nursery, to: Path
         "QAEXCHANGE_FIX": " ".join(f"{LOOPBACK}:{port}" for port in fix_ports.values()),
         "QAEXCHANGE_FIX_SETTINGS": str(to / "quickfix.cfg"),
         "no_proxy": ",".join(filter(None, (LOOPBACK, os.environ.get("no_proxy") or os.environ.get("NO_PROXY")))),
-        **tqsdk.variables(leader),
+        **tqsdk_settings.variables(leader),
     }
 
 

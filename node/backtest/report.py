@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import tomllib
+from collections.abc import Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import polars as pl
 
-if TYPE_CHECKING:
-    from node.backtest.result import Result
+from node.backtest.roll_trades import Pair
+from node.backtest.statistics import Statistics
 
 POINTS_MAX: Final = 20_000  # per chart; longer runs merge neighbouring minutes
 CHARTS_MAX: Final = 6  # contracts
@@ -53,21 +54,49 @@ TABLES: Final = {
 }
 
 
+class Reported(Protocol):
+    """The parts of a backtest's result that its report shows, beside the frames in `TABLES`."""
+
+    name: str
+    market: str
+    parameters: dict[str, Any]
+    instruments: list[str]
+    statistics: Statistics
+    warnings: list[str]
+    _pairs: Sequence[Pair]
+    _chinese: dict[str, str]
+
+    @property
+    def statements(self) -> pl.DataFrame: ...
+
+    @property
+    def equity(self) -> pl.DataFrame: ...
+
+    @property
+    def fills(self) -> pl.DataFrame: ...
+
+    def prices(self, instrument_id: str) -> pl.DataFrame: ...
+
+    def _charted(self) -> dict[str, list[str]]: ...
+
+    def _rolled(self) -> dict[str, str]: ...
+
+
 def formatted(name: str, value: float | None) -> str:
     return "–" if value is None else format(value, FIGURES[name][1])
 
 
-def _figures(result: Result) -> list[tuple[str, str]]:
+def _figures(result: Reported) -> list[tuple[str, str]]:
     names = [name for name in FIGURES if result._pairs or name not in ABOUT_ROLLS]
     return [(FIGURES[name][0], formatted(name, getattr(result.statistics, name))) for name in names]
 
 
-def _span(result: Result) -> str:
+def _span(result: Reported) -> str:
     days = result.statements["trading_day"]
     return f"{days[0]} to {days[-1]}"
 
 
-def summary(result: Result) -> str:
+def summary(result: Reported) -> str:
     cells = [f"{title:<20}{text:>14}" for title, text in _figures(result)]
     half = len(cells) // 2
     values = ", ".join(f"{name}={value}" for name, value in result.parameters.items())
@@ -76,7 +105,7 @@ def summary(result: Result) -> str:
     return "\n".join([*lines, *([""] if result.warnings else []), *(f"Warning: {text}" for text in result.warnings)])
 
 
-def page(result: Result) -> str:
+def page(result: Reported) -> str:
     import jinja2
 
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined)
@@ -109,7 +138,7 @@ def _cell(value: object, column: str) -> str:
     return f"{value:,.2f}" if isinstance(value, float) else str(value)
 
 
-def _charts(result: Result) -> dict[str, Any]:
+def _charts(result: Reported) -> dict[str, Any]:
     """Return the charts' data. All share the points of the equity, so closed hours take no room."""
     equity = result.equity.with_row_index("point")
     equity = equity.with_columns(pl.col("point") // -(-equity.height // POINTS_MAX))
@@ -125,7 +154,7 @@ def _charts(result: Result) -> dict[str, Any]:
     }
 
 
-def _contract(result: Result, name: str, contracts: list[str], points: pl.DataFrame) -> dict[str, Any]:
+def _contract(result: Reported, name: str, contracts: list[str], points: pl.DataFrame) -> dict[str, Any]:
     def placed(frame: pl.DataFrame, time: str) -> pl.DataFrame:
         """Give each row the first point after its time."""
         places = points["time"].search_sorted(frame[time], side="right").clip(upper_bound=points.height - 1)

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from node.config.loader import ClusterConfig
 from node.errors import OperatorError
+from node.observability.prometheus_config import AUTHORITY, merge
 from node.runtime.old_copies import keep_copy
 from node.security import client_tls
 
@@ -18,7 +19,6 @@ _HERE: Final = Path(__file__).resolve().parents[1]
 RULES: Final = "rules.yml"
 PROMETHEUS: Final = "prometheus.yml"
 DASHBOARDS: Final = "dashboards"
-AUTHORITY: Final = "qaexchange-ca.pem"
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 _RUNBOOK: Final = "runbook_url: docs/"
 
@@ -112,8 +112,6 @@ def write(config: ClusterConfig, target: Path, docs: str = "", *, replace: bool 
         prometheus = target / PROMETHEUS
         is_merged = True
         if prometheus in found and found[prometheus] != wanted[prometheus]:
-            from node.observability.prometheus_config import merge  # other commands need no YAML parser
-
             merged = merge(found[prometheus], wanted[prometheus], target)
             is_merged = merged is not None
             wanted[prometheus] = merged or found[prometheus]

@@ -9,12 +9,11 @@ from __future__ import annotations
 import io
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from ruamel.yaml import YAML, YAMLError
 
-from node.observability.monitoring_files import AUTHORITY
-
+AUTHORITY: Final = "qaexchange-ca.pem"  # the file that the scrape job trusts
 Section = dict[str, Any]
 
 

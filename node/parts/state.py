@@ -15,7 +15,7 @@ from node.config.loader import ClusterConfig
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryPool
 from node.history.store import DIRECTORY, History, staggered_options
-from node.local.faults import SWITCH, NodeFaults
+from node.local.node_faults import SWITCH, NodeFaults
 from node.market.candles import Candles
 from node.market.quotes import Quotes
 from node.market.tape import Tape

@@ -23,8 +23,9 @@ from node.config import default
 from node.config.loader import ClusterConfig, load_config, tables_of
 from node.config.writer import to_toml
 from node.errors import LocalClusterError, OperatorError
-from node.local import fault_socket, faults
+from node.local import fault_socket, faults, node_faults
 from node.local.cluster import Launch, LocalCluster, loopback_nodes
+from node.local.tqsdk_settings import variables
 from node.runtime import processes
 from node.security import disk_identity, secrets
 from node.terms import rules_choice
@@ -75,7 +76,6 @@ def _say(**fields: object) -> None:
 async def _serve(cluster: LocalCluster, password: str, requests: Requests, nursery: trio.Nursery) -> None:
     """Announce the exchange when it is ready, and then inject faults. Raises LocalClusterError."""
     # These imports take a while, in which the nodes start.
-    from node.cli.trading.tqsdk import variables
     from node.local import ctp_front
     from node.local.leader_proxy import LocalLeaderProxy
 
@@ -137,7 +137,7 @@ async def _run(cluster: LocalCluster, password: str) -> None:
 
 def main() -> None:
     directory, nodes, day, *levels = sys.argv[1:]
-    environ = {faults.SWITCH: "yes"}
+    environ = {node_faults.SWITCH: "yes"}
     if levels:
         if problem := rules_choice.problem_with(int(levels[0])):
             return _say(invalid=problem)

@@ -11,6 +11,7 @@ from node.cli.options import ConfigOption
 from node.config.loader import load_config
 from node.console.screen import say
 from node.observability import monitoring_files
+from node.observability.prometheus_config import AUTHORITY
 
 app = typer.Typer(
     add_completion=False,
@@ -52,7 +53,7 @@ def write(
         say(f"{directory} is already up to date.")
     if not monitoring_files.names_alertmanager(directory):
         typer.echo("prometheus.yml names no Alertmanager, so alerts reach nobody; see docs/monitoring.md.", err=True)
-    authority, copy = monitoring_files.authority(cluster), directory / monitoring_files.AUTHORITY
+    authority, copy = monitoring_files.authority(cluster), directory / AUTHORITY
     if authority is not None and not copy.exists():
         say(f"No CA certificate could be read from {authority}. Prometheus needs it: copy it to {copy}.")
 

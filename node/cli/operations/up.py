@@ -30,7 +30,7 @@ from node.console.cluster_table import live_panel, notes, plain_line
 from node.console.elections_line import RecentElections
 from node.console.playback_line import PlaybackWatcher
 from node.exchange.levels.rules import LEVELS
-from node.local import ctp_front, demo_lock, fault_socket, faults
+from node.local import ctp_front, demo_lock, fault_socket, faults, node_faults
 from node.local.classroom import EVERY_INTERFACE, network_addresses
 from node.local.cluster import Launch, LocalCluster, LocalClusterError, check_free, describe_exit
 from node.local.demo import DemoTraders
@@ -272,7 +272,7 @@ async def _run(config: ClusterConfig, console: Console, screen: Screen, demo: bo
             console, f"Starting {', '.join(node.name for node in config.nodes)}; logs: {config.data_dir}/*/log/node.log"
         )
         cluster = LocalCluster(config)
-        cluster.launches = {node.name: Launch(environ={faults.SWITCH: "yes"}) for node in config.nodes}
+        cluster.launches = {node.name: Launch(environ={node_faults.SWITCH: "yes"}) for node in config.nodes}
         try:
             async with cluster:
                 with _spinner(console, "Waiting for a leader") if isinstance(screen, TableScreen) else nullcontext():

@@ -14,6 +14,7 @@ from node.cli.cluster import RequestFailed
 from node.config.loader import ClusterConfig, load_config
 from node.local.demo import demo_secret, password_of
 from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
+from node.local.tqsdk_settings import variables
 from node.runtime import logs
 from qaexchange import Conflict, Forbidden, SyncClient
 
@@ -102,18 +103,6 @@ def is_proxied(config: ClusterConfig) -> bool:
         return bool(httpx.get(url, trust_env=False).json()["account_type"] == config.id)
     except (httpx.HTTPError, ValueError, LookupError, TypeError):
         return False
-
-
-def variables(address: str) -> dict[str, str]:
-    """Return the environment variables that point TqSdk at the exchange on `address` (host:port)."""
-    return {
-        "TQ_AUTH_URL": f"http://{address}",
-        "TQ_MD_URL": f"ws://{address}/ws/diff/md",
-        "TQ_TD_URL": f"ws://{address}/ws/diff/td",
-        "TQ_INS_URL": f"http://{address}/t/md/symbols/latest.json",
-        "TQ_CHINESE_HOLIDAY_URL": f"http://{address}/t/md/holidays.json",
-        "TQ_CONT_TABLE_URL": f"http://{address}/t/md/main_contracts.json",
-    }
 
 
 def _print_setup(port: int, strategy: str) -> None:
