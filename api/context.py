@@ -1,4 +1,4 @@
-"""The dependencies of the API server. `node.parts.api_context` builds them for `api.server.serve_api`."""
+"""The dependencies of the API server. `node.server.parts.api_context` builds them for `api.server.serve_api`."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from cachetools import LRUCache
 from api.backend.publishing.hub import Hub
 from api.change_ports import ChangesPort
 from api.http.tls import Handshakes
+from api.identity.mail import Mailer
 from api.identity.seals import Seals
 from api.identity.tokens import TokenKeys
 from api.limits.concurrency import ConcurrencyLimiter
 from api.limits.defaults import USER_WAITING_CONSUMERS_MAX, WAITING_CONSUMERS_MAX
-from api.mail import Mailer
 from api.monitoring.server_errors import ServerErrors
 from api.ports import (
     BackupsPort,
@@ -42,8 +42,8 @@ from api.supervisor import Supervisor
 from node.exchange.commands import Terms
 from node.exchange.funds.returns import Revaluations
 from node.exchange.machine import Machine
-from node.market.tape import Tape
 from node.terms.contracts import ContractsConfig
+from node.views.tape import Tape
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from storage.release import RELEASE
 

@@ -23,7 +23,7 @@ from api.field_problems import problem_details
 from consensus import errors as consensus_errors
 from node.exchange import rejects
 from node.exchange.rejects import Reject
-from node.messages.render import chinese, english
+from node.views.messages.render import chinese, english
 from qaexchange.bodies.credentials import redact
 
 Outcome = Literal["not_executed", "unknown", "unchecked"]

@@ -229,7 +229,7 @@ class RecordingRefused(Exception):
 
 
 class PlayerPort(Protocol):
-    """The interface for storing recorded market data and playing it back (`node.playback.player`)."""
+    """The interface for storing recorded market data and playing it back (`node.server.tasks.market.player`)."""
 
     problem: str  # why the playback cannot continue, or ""
 
@@ -261,7 +261,7 @@ class PlayerPort(Protocol):
 
 
 class LivePort(Protocol):
-    """The interface for playing live prices (`node.live.leader`)."""
+    """The interface for playing live prices (`node.server.tasks.market.live_prices`)."""
 
     def is_silent(self) -> bool:
         """Return True while users are told that the live feed is lost."""
@@ -312,7 +312,7 @@ class WorkTimings:
 
 
 class StatsPort(Protocol):
-    """The interface for reading a node's statistics other than those of Raft (`node.observability.stats`)."""
+    """The interface for reading a node's statistics other than those of Raft (`node.server.observability.stats`)."""
 
     @property
     def started_ns(self) -> int: ...
@@ -369,7 +369,7 @@ class Trace:
 
 
 class TracerPort(Protocol):
-    """Request tracing, implemented and documented in `node.observability.tracing`."""
+    """Request tracing, implemented and documented in `node.server.observability.tracing`."""
 
     def begin(self, name: str, traceparent: str = "", age_s: float = 0.0) -> Trace | None: ...
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from api.audit_trail import AuditTrail
+from api.audit.trail import AuditTrail
 from api.backend.local import LocalBackend
 from api.backend.rest_calls import RestCalls
 from api.commands.results import ResultBuilder

@@ -10,11 +10,11 @@ from weakref import WeakValueDictionary
 
 import trio
 
-from api.audit_trail import AuditTrail
+from api.audit.trail import AuditTrail
 from api.backend.interface import Backend
 from api.commands.results import ResultBuilder
 from api.context import ApiContext
-from api.ctp_downloads import CtpDownloads
+from api.ctp.downloads import CtpDownloads
 from api.diff.market_data.symbols import ContractsFile
 from api.identity.attempt_limits import AttemptLimiter
 from api.identity.forwarded import ClientAddresses

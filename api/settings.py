@@ -1,6 +1,6 @@
 """The `[api]`, `[accounts]` and `[mail]` tables of `cluster.toml`.
 
-`node.config.loader` validates the file against these declarations, and the API server uses the resulting objects.
+`node.host.config.loader` validates the file against these declarations, and the API server uses the resulting objects.
 """
 
 from __future__ import annotations

@@ -24,7 +24,7 @@ from benchmarks import repeats
 from benchmarks.catalogue import BENCHMARKS
 from benchmarks.results import BUSY_CORES, HERE, PAGE, Results
 from benchmarks.run import BenchmarkFailed, run
-from node.native import loader as native_loader
+from node.host.native import loader as native_loader
 
 
 def measure(names: list[str], quick: bool, published: Path = HERE) -> bool:

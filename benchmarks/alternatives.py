@@ -46,10 +46,10 @@ from benchmarks.fixed_rate import Offered, offer
 from benchmarks.headline.flow import MAKER_TICKS, MID_TICKS
 from benchmarks.report import Figure, number, percentile, show
 from benchmarks.wire_load import apart, connect, masked, order_answers
-from node.local.cluster import LocalCluster
-from node.replay import instrument
-from node.replay.instrument import INSTRUMENT_ID
-from node.runtime import entropy
+from node.host.runtime import entropy
+from node.ops.local.cluster import LocalCluster
+from node.ops.replay import instrument
+from node.ops.replay.instrument import INSTRUMENT_ID
 from qaexchange import NotFound, TrioClient
 
 ORDERS: Final = 96  # prebuilt per connection and sent repeatedly

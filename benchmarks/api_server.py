@@ -39,9 +39,9 @@ from benchmarks.wire_load import (
     many_files,
     masked,
 )
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
-from node.security import client_tls
+from node.host.security import client_tls
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from qaexchange import TrioClient
 
 INSTRUMENT = "SHFE.cu2701"

@@ -20,7 +20,7 @@ import trio
 from benchmarks.ctp import enrol
 from benchmarks.environment import surroundings
 from benchmarks.report import Figure, show
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from qaexchange import AsyncClient, NewOrder, TrioClient
 
 TURN: Final = 50  # orders in a row by one client

@@ -8,7 +8,7 @@ rounds in which the contenders take turns. Ours include unpacking the cached mar
 
 from __future__ import annotations
 
-from node.native import loader
+from node.host.native import loader
 
 loader.use()
 # ruff: noqa: E402
@@ -39,7 +39,7 @@ from node.backtest.markets import Data, Market, open_market
 from node.backtest.running import Setup
 from node.exchange.commands import AdvanceClock
 from node.exchange.trading_day import timers
-from node.playback import schedule
+from node.prices.playback import schedule
 from qaexchange.strategy import Strategy, Tick, loading
 
 EXAMPLE: Final = Path(__file__).parents[1] / "examples/moving_average.py"

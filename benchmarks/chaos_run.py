@@ -9,9 +9,9 @@ import trio
 
 from benchmarks.environment import surroundings
 from benchmarks.report import Figure
+from chaos.results.verdict import judge
 from chaos.run import run_scenario
 from chaos.scenarios import Scenario
-from chaos.verdict import judge
 
 
 def figures_of(scenario: Scenario, prefix: str) -> list[Figure]:

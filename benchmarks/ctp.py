@@ -33,9 +33,9 @@ from api.ctp.library import launch
 from benchmarks.ctp_program import Callback, Program
 from benchmarks.environment import cpu_seconds, surroundings
 from benchmarks.report import Figure, percentile, show
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
-from node.replay import instrument
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
+from node.ops.replay import instrument
 from qaexchange import NewOrder, TradingSocket, TrioClient
 
 VERSION: Final = "6.7.11"

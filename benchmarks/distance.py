@@ -5,8 +5,8 @@
     etcd      orders beside etcd's puts at several round trips, one far follower, and the outage after a kill
     release   without delay, the CPU per order and the outage after a kill, beside the last release
 
-Both systems have the shipped timeouts, and their peer links pass through `chaos.tcp_proxy`. The client is beside the
-leader. The contenders take turns, and each figure is the median of all turns, or of all kills.
+Both systems have the shipped timeouts, and their peer links pass through `chaos.lab.tcp_proxy`. The client is beside
+the leader. The contenders take turns, and each figure is the median of all turns, or of all kills.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from benchmarks.etcd import cluster as etcd
 from benchmarks.headline import builds
 from benchmarks.report import Figure, nodes_run_compiled, show
 from benchmarks.wire_load import apart
-from chaos.tcp_proxy import LOOPBACK
+from chaos.lab.tcp_proxy import LOOPBACK
 
 ROUND_TRIPS_MS: Final = (40, 100, 200)
 LOADED_MS: Final = 100

@@ -20,9 +20,9 @@ from benchmarks.contender import Wire
 from benchmarks.etcd import cluster as etcd
 from benchmarks.etcd.grpc import Puts
 from benchmarks.headline.builds import Build
-from chaos.tcp_proxy import LOOPBACK, TcpProxy
-from node.local.cluster import Launch, LocalCluster, loopback_nodes
-from node.replay import instrument
+from chaos.lab.tcp_proxy import LOOPBACK, TcpProxy
+from node.ops.local.cluster import Launch, LocalCluster, loopback_nodes
+from node.ops.replay import instrument
 
 READY_S: Final = 120.0
 

@@ -30,9 +30,9 @@ from benchmarks.headline.builds import Build
 from benchmarks.report import Figure, show
 from benchmarks.run import children_seconds
 from benchmarks.sql_turns import sql_times
-from node.config.loader import load_config, tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
+from node.host.config.loader import load_config, tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
 
 PARTS: Final = ("up", "commands", "sql", "compile")
 SETTLE_S: Final = 30.0  # the generated history is still being stored

@@ -25,13 +25,13 @@ from benchmarks.environment import surroundings
 from benchmarks.etcd import cluster as etcd
 from benchmarks.etcd import failover as etcd_failover
 from benchmarks.report import Figure, percentile, show
-from chaos import directory
-from chaos.history import read
+from chaos.records import directory
+from chaos.records.history import read
+from chaos.results.timeline import Timeline, timeline
+from chaos.results.verdict import Verdict, judge
 from chaos.run import run_scenario
 from chaos.scenarios import Scenario
 from chaos.scenarios.failover import LEADER_FAULTS, repeated_failover
-from chaos.timeline import Timeline, timeline
-from chaos.verdict import Verdict, judge
 
 ETCD = "etcd"
 ETCD_FAULTS = {"SIGKILL": etcd_failover.killed, "SIGSTOP": etcd_failover.paused}

@@ -27,9 +27,9 @@ from benchmarks.environment import tree_cpu_seconds
 from benchmarks.generated_market import PATIENCE_S, wait_for_charts
 from benchmarks.report import Figure, show
 from benchmarks.run import ROOT, children_seconds
-from node.config.loader import load_config, tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
+from node.host.config.loader import load_config, tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
 
 IGNORED: Final = ("QAEXCHANGE_", "PYTHON", "PIP_CACHE_DIR", "UV_CACHE_DIR", "CACHE_DIRECTORY")  # in the environment
 

@@ -28,10 +28,10 @@ import trio
 from benchmarks.environment import cpu_seconds, surroundings
 from benchmarks.report import Figure, percentile, show
 from chaos.workload.fix_initiator import encode, now
-from node.config.schema import NodeConfig
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.replay import instrument
-from node.runtime import entropy
+from node.host.config.schema import NodeConfig
+from node.host.runtime import entropy
+from node.ops.local.cluster import LocalCluster, loopback_nodes
+from node.ops.replay import instrument
 from qaexchange import TrioClient
 
 CONNECTIONS: Final = 4

@@ -21,10 +21,10 @@ from typing import Final
 
 from benchmarks.report import Figure, show
 from benchmarks.run import children_seconds
-from node.config import default
-from node.config.loader import tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
+from node.host.config import default
+from node.host.config.loader import tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
 from qaexchange import NewOrder, SyncClient
 from qaexchange.testing import Exchange
 

@@ -21,14 +21,14 @@ import httpx
 
 from benchmarks.environment import tree_cpu_seconds
 from benchmarks.report import Figure
-from node.config import default as config_default
-from node.config.loader import load_config, tables_of
-from node.config.writer import to_toml
 from node.exchange.types import MONEY_SCALE
-from node.generator import fit
-from node.generator.profile import typical
-from node.generator.statistics import COMPARED, measure
-from node.local.cluster import LocalCluster
+from node.host.config import default as config_default
+from node.host.config.loader import load_config, tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import LocalCluster
+from node.prices.generator import fit
+from node.prices.generator.profile import typical
+from node.prices.generator.statistics import COMPARED, measure
 from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording
 

@@ -21,8 +21,6 @@ from typing import Final
 from consensus.log import entry
 from consensus.log.log_records import LogEntryRecord
 from node.backup.rebuild import Rebuilt
-from node.config import default as config_default
-from node.config.loader import load_config
 from node.exchange import commands
 from node.exchange.codec import encode_command
 from node.exchange.events import CommandRejected
@@ -30,10 +28,12 @@ from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.trading_day.timers import due_ns
 from node.exchange.types import MONEY_SCALE, Offset, PriceType, TimeCondition
-from node.generator.market import GeneratedMarket
-from node.generator.profile import STEP_NS
-from node.local import demo
-from node.tasks.market import bootstrap, rollover
+from node.host.config import default as config_default
+from node.host.config.loader import load_config
+from node.ops.local import demo
+from node.prices.generator.market import GeneratedMarket
+from node.prices.generator.profile import STEP_NS
+from node.server.tasks.market import bootstrap, rollover
 from node.terms.whole_market import extended
 from storage import parquet, times
 from storage.engine.lsm import Lsm

@@ -22,8 +22,8 @@ from benchmarks.report import Figure, percentile, show
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryLimits, QueryPool
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage.archive import Day
 from storage.engine.lsm import Lsm
 from storage.history import BY_NAME, TRADES

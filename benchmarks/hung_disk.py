@@ -27,7 +27,7 @@ from benchmarks.etcd import cluster as etcd
 from benchmarks.etcd import failover as etcd_failover
 from benchmarks.report import show
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
+from chaos.lab.harness import Harness
 from chaos.scenarios.failover import repeated_failover
 
 KIND = "hung disk"

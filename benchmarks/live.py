@@ -27,7 +27,7 @@ from benchmarks.environment import surroundings, tree_cpu_seconds
 from benchmarks.headline import builds
 from benchmarks.headline.builds import Build
 from benchmarks.report import Figure, percentile, show
-from node.local.cluster import Launch, LocalCluster
+from node.ops.local.cluster import Launch, LocalCluster
 from node.terms.products import shipped
 from qaexchange import Feed, SyncClient, TickEvent, TrioClient
 from qaexchange.live import LiveMarket, LiveTick

@@ -3,7 +3,7 @@
     python -m benchmarks.machine [--workload synth|goog|all] [--accounts N ...] [--commands N] [--interpreted] [--json]
 
 As in a node, every command is decoded, risk-checked, matched, cleared, recorded for idempotency and hashed, and garbage
-is collected by `node.runtime.gc`. Throughput uses entries of 100 commands, and latency entries of one.
+is collected by `node.host.runtime.gc`. Throughput uses entries of 100 commands, and latency entries of one.
 `reference_book.py` runs the same flow in the same process; on a noisy machine, watch the ratio.
 """
 
@@ -24,9 +24,9 @@ from node.exchange.commands import RaiseRules
 from node.exchange.events import CommandRejected, TradeExecuted
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
-from node.native import build as native_build
-from node.native import loader as native_loader
-from node.runtime.gc import Collector
+from node.host.native import build as native_build
+from node.host.native import loader as native_loader
+from node.host.runtime.gc import Collector
 
 ENTRY_COMMANDS = 100
 TIMED_COMMANDS_MAX = 200_000
@@ -137,7 +137,7 @@ def measure(workload: Workload, accounts: int, collector: Collector) -> list[Fig
 
 _COMPILED = """
 import runpy
-from node.native import loader
+from node.host.native import loader
 assert loader.use(), loader.why_not()
 runpy.run_module("benchmarks.machine", run_name="__main__", alter_sys=True)
 """

@@ -22,7 +22,7 @@ from api.ws.codec import JSON
 from api.ws.load_shedding import refuse
 from benchmarks.chaos_run import figures_of
 from benchmarks.report import Figure, show
-from chaos import flood
+from chaos.load import flood
 from chaos.scenarios.overload import OVERLOAD_S, lowest_bid, overload_for
 from consensus.errors import Overloaded
 from qaexchange.frame_reader import FrameReader

@@ -30,9 +30,9 @@ from node.exchange.commands import (
 from node.exchange.events import Event, OrderAccepted
 from node.exchange.levels.rules import LEVELS
 from node.exchange.machine import Machine
-from node.lobster import recording as lobster
-from node.lobster.recording import EXECUTED, EXECUTED_HIDDEN, NEW, Message
-from node.playback.packing import Target, commands_of
+from node.ops.lobster import recording as lobster
+from node.ops.lobster.recording import EXECUTED, EXECUTED_HIDDEN, NEW, Message
+from node.prices.playback.packing import Target, commands_of
 from node.recordings import trades
 from node.recordings.model import LEVELS_MAX, Snapshot
 

@@ -22,7 +22,7 @@ from benchmarks.machine import COMPILED, Pauses, throughput
 from benchmarks.report import Figure, show
 from benchmarks.synthetic import ADD, CANCEL, MARKETABLE, Op
 from benchmarks.workloads import Workload, default_choice, goog, run_reference, synth
-from node.runtime.gc import Collector
+from node.host.runtime.gc import Collector
 
 PEER_COMMANDS = 100_000
 SYMBOL = "X"

@@ -29,8 +29,8 @@ from benchmarks.report import Figure, show
 from benchmarks.users import rush
 from benchmarks.users.crowd import Exchange, exchange
 from benchmarks.wire_load import many_files
-from node.observability.cluster_status import StatusPoller
-from node.security import client_tls
+from node.host.security import client_tls
+from node.host.status.cluster_status import StatusPoller
 from qaexchange import TradingSocket, TrioClient
 
 PARTS: Final = {

@@ -34,10 +34,10 @@ from node.exchange.commands import AdvanceClock, PlayMoment
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.trading_day import sessions
 from node.exchange.types import Phase
-from node.local.cluster import LocalCluster
-from node.playback import files, schedule
-from node.playback.files import Manifest, Moment
-from node.playback.packing import Packer
+from node.ops.local.cluster import LocalCluster
+from node.prices.playback import files, schedule
+from node.prices.playback.files import Manifest, Moment
+from node.prices.playback.packing import Packer
 from node.recordings.model import Snapshot
 from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording

@@ -74,7 +74,7 @@ def machine() -> str:
 
 def nodes_run_compiled() -> bool:
     """Return True if a new process of this install finds a compiled build."""
-    check = "from node.native import loader; raise SystemExit(not loader.use())"
+    check = "from node.host.native import loader; raise SystemExit(not loader.use())"
     return not subprocess.run([sys.executable, "-c", check], check=False).returncode
 
 

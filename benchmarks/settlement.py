@@ -21,7 +21,7 @@ from node.exchange.commands import AdvanceClock, SettleDay
 from node.exchange.events import CommandRejected, DaySettled
 from node.exchange.machine import Machine
 from node.exchange.types import MONEY_SCALE, Direction, TimeCondition
-from node.runtime.gc import Collector
+from node.host.runtime.gc import Collector
 
 
 def prepared(accounts: int, positions: int, orders: int) -> Machine:

@@ -22,8 +22,8 @@ from benchmarks.report import Figure
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryLimits, QueryPool
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 
 if TYPE_CHECKING:  # only a checkout can import it
     from benchmarks.headline.builds import Build

@@ -20,10 +20,10 @@ from benchmarks.synthetic import ADD, CANCEL, MARKETABLE, Op
 from node.exchange.codec import encode_command
 from node.exchange.commands import CancelOrder, PlaceOrder
 from node.exchange.types import Offset, PriceType, TimeCondition
-from node.lobster import Cancel, CheckBook, Place, Reduce, read_day
-from node.replay.accounts import AccountAllocator
-from node.replay.direct import CommandBuilder, account_id, setup_commands
-from node.replay.instrument import INSTRUMENT_ID
+from node.ops.lobster import Cancel, CheckBook, Place, Reduce, read_day
+from node.ops.replay.accounts import AccountAllocator
+from node.ops.replay.direct import CommandBuilder, account_id, setup_commands
+from node.ops.replay.instrument import INSTRUMENT_ID
 
 REDUCE: Final = 3  # the next operation code after those of `benchmarks.synthetic`
 SYNTH_COMMANDS: Final = synthetic.COMMANDS

@@ -35,8 +35,8 @@ from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
 from node.history.query_pool import QueryLimits, QueryPool
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage.history import BY_NAME
 
 PARTS = ("pages", "duckdb", "restart")
@@ -46,7 +46,7 @@ RESTARTS = 3
 ALL: dict[str, Any] = dict.fromkeys(BY_NAME)
 RESTORE = """
 import gc, sys
-import node.app
+import node.server.app
 from node.exchange.machine import Machine
 gc.disable()
 with open(sys.argv[1], "rb") as file:

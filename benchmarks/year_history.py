@@ -18,8 +18,8 @@ from node.exchange.machine import Machine
 from node.exchange.types import MONEY_SCALE, Direction
 from node.history.rows import Recorder
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import keys, parquet
 from storage.archive import Day, digest_of
 from storage.history import AUDIT, FILLS, KLINES, ORDERS, TRADES

@@ -16,19 +16,20 @@ from rich.markup import escape
 from rich.status import Status
 from rich.text import Text
 
-from chaos import directory, history, verdict
 from chaos.attach.file import FaultFile
 from chaos.attach.run import run_on_cluster
 from chaos.checkers.program import ProgramVerdict
-from chaos.directory import Outcome
-from chaos.guarantees import Tested, tested
-from chaos.history import THE_PROGRAM, AnyRecord, Done, Fault, HistoryError, Note
-from chaos.junit import junit
-from chaos.report import Report, title
+from chaos.records import directory, history
+from chaos.records.directory import Outcome
+from chaos.records.history import THE_PROGRAM, AnyRecord, Done, Fault, HistoryError, Note
+from chaos.results import verdict
+from chaos.results.guarantees import Tested, tested
+from chaos.results.junit import junit
+from chaos.results.report import Report, title
+from chaos.results.timeline import timeline
 from chaos.run import RunOptions, run_scenario
 from chaos.scenarios import Scenario
-from chaos.timeline import timeline
-from node.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig
 
 VIOLATIONS_PRINTED: Final = 5
 OUTAGES_PRINTED: Final = 20

@@ -21,7 +21,7 @@ from node.cli.options import AsOption, ConfigOption
 
 if TYPE_CHECKING:
     from chaos.scenarios import Scenario
-    from node.config.loader import ClusterConfig
+    from node.host.config.loader import ClusterConfig
 
 PROGRAM: Final = "With a program"  # a heading in the help
 
@@ -185,7 +185,7 @@ def _require_ctp() -> None:
     """Raise ConfigError if CTP cannot be redirected, because a CTP program would then trade at its real broker."""
     from api.ctp.errors import SetupError
     from api.ctp.library import launch
-    from node.errors import ConfigError
+    from node.host.errors import ConfigError
 
     try:
         launch.environment([])
@@ -231,8 +231,8 @@ def inject(
     ] = "leader",
 ) -> None:
     """Inject one fault into a node of your running `qaexchange up`. It heals by itself."""
-    from node.config.loader import load_config
-    from node.local import fault_socket
+    from node.host.config.loader import load_config
+    from node.server.up_hooks import fault_socket
 
     kind: Any = _word(fault, ("kill", "pause", "isolate", "drop-reply"), "FAULT")
     if seconds is not None and math.isnan(seconds):
@@ -250,7 +250,7 @@ def inject(
 def _node_with_role(config: ClusterConfig, role: str) -> str:
     """Return the name of the leader, or of a node that follows it. Raises RequestFailed."""
     from node.cli import cluster
-    from node.observability.cluster_status import explain
+    from node.host.status.cluster_status import explain
 
     overview = cluster.fetch_overview(config)
     leader = overview.busy_leader if overview.leader is None else overview.leader.node
@@ -306,8 +306,8 @@ def attach(
     from chaos import campaign
     from chaos.attach.file import load
     from node.cli.cluster import RequestFailed
-    from node.config.loader import find_config, load_config
-    from node.errors import ConfigError
+    from node.host.config.loader import find_config, load_config
+    from node.host.errors import ConfigError
 
     if duration is not None and math.isnan(duration):
         raise typer.BadParameter(f"--duration: a number from 1 to 86,400 is required, not {duration}")
@@ -331,7 +331,7 @@ def _confirm_cluster(config: ClusterConfig, name: str | None) -> None:
     """Raise ConfigError unless the user gives the cluster's name, as an option or at a terminal."""
     import sys
 
-    from node.errors import ConfigError
+    from node.host.errors import ConfigError
 
     hosts = ", ".join(dict.fromkeys(node.api.host for node in config.nodes))
     warning = f"the file's commands will break nodes of the cluster {config.id} on {hosts}"
@@ -353,7 +353,7 @@ def _admin_token(path: Path, user: str | None) -> str:
 
     from node.cli import credentials
     from node.cli.cluster import RequestFailed
-    from node.config.loader import load_config
+    from node.host.config.loader import load_config
 
     config = load_config(path)
     if user is not None or not (config.accounts.self_service_funding and config.api.open_registration):
@@ -371,11 +371,11 @@ def _admin_token(path: Path, user: str | None) -> str:
 @app.command("list")
 def list_scenarios() -> None:
     """List the scenarios and show which ones can run on this machine."""
-    from chaos.capabilities import detect, why_unavailable
+    from chaos.lab.capabilities import detect, why_unavailable
     from chaos.scenarios import CATALOGUE
     from chaos.scenarios.steps import CLIENT
-    from node.console.screen import console
-    from node.console.tables import Columns
+    from node.host.terminal.screen import console
+    from node.host.terminal.tables import Columns
 
     rows = [
         [scenario.id, scenario.name, why_unavailable(detect(), scenario.needs) or "yes"]
@@ -405,9 +405,9 @@ def report(
     ] = None,
 ) -> None:
     """Regenerate the HTML report and the JUnit XML of saved chaos runs."""
-    from chaos import directory
-    from chaos.junit import junit
-    from chaos.report import Report
+    from chaos.records import directory
+    from chaos.results.junit import junit
+    from chaos.results.report import Report
 
     made = Report.of(target)
     (target / directory.PAGE).write_text(made.page(), "utf-8")
@@ -513,7 +513,7 @@ def sim(
 
 
 def _new(report: Path | None) -> Path:
-    from chaos.environment import now
+    from chaos.records.environment import now
 
     to = report or Path(f"chaos-{now().replace(':', '').rstrip('Z')}")
     if to.exists():

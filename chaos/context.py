@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import trio
 
 from chaos.faults import Fault, NotInjected
-from chaos.harness import Harness
-from chaos.history import Fault as FaultRecord
-from chaos.history import Phase
-from chaos.traffic import Stuck, Traffic
+from chaos.lab.harness import Harness
+from chaos.load.traffic import Stuck, Traffic
+from chaos.records.history import Fault as FaultRecord
+from chaos.records.history import Phase
 
 if TYPE_CHECKING:
     from chaos.program.session import Session

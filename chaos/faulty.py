@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from node.native import loader as native_loader
+from node.host.native import loader as native_loader
 
 if __name__ == "__main__":
     native_loader.use()  # before the first import of a compiled module

@@ -1,8 +1,8 @@
 """A node with test hooks: `python -m chaos.node …` runs `python -m node …` with patched code.
 
-As configured by `chaos.node_control`, the node can:
+As configured by `chaos.lab.node_control`, the node can:
 
-* connect to its peers through TCP proxies (`chaos.tcp_proxy`);
+* connect to its peers through TCP proxies (`chaos.lab.tcp_proxy`);
 * kill itself at a failpoint named in a control file;
 * hold back its syncs, or the writing or install of a snapshot, while other control files exist;
 * run with a planted bug that the checkers must find.
@@ -25,8 +25,8 @@ from unittest import mock
 
 import msgspec
 
-from chaos.node_control import CONTROL_VARIABLE, REACHED, NodeControl, Point, SnapshotStep
-from node.native import loader as native_loader
+from chaos.lab.node_control import CONTROL_VARIABLE, REACHED, NodeControl, Point, SnapshotStep
+from node.host.native import loader as native_loader
 
 if __name__ == "__main__":
     _control = msgspec.json.decode(os.environ[CONTROL_VARIABLE], type=NodeControl)
@@ -34,16 +34,16 @@ if __name__ == "__main__":
         os.environ[native_loader.SWITCH] = "no"
     native_loader.use()  # before the first import of a compiled module
 
-from chaos.tcp_proxy import OWN_SOURCE
+from chaos.lab.tcp_proxy import OWN_SOURCE
 from consensus.core import Core
 from consensus.log import entry
 from consensus.network import links
 from consensus.network.links import Links
-from consensus.raft import Raft
+from consensus.protocol.raft import Raft
 from node.cli import main
-from node.config.loader import NodeConfig
-from node.snapshots import writer
-from node.tasks.health import api_handover
+from node.history.snapshots import writer
+from node.host.config.loader import NodeConfig
+from node.server.tasks.health import api_handover
 from storage.snapshot_store import Incoming
 from storage.wal import SyncJob
 

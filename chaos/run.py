@@ -17,22 +17,22 @@ from typing import Final
 
 from msgspec.structs import asdict, replace
 
-from chaos import directory
-from chaos.capabilities import CapabilityMissing, detect
 from chaos.context import ScenarioContext
-from chaos.directory import Run
 from chaos.disk.mount import DiskError
-from chaos.environment import commit, load_average, machine, now
 from chaos.faults import NotInjected
-from chaos.harness import Harness, NoLeader
-from chaos.history import AnyRecord, OutageLimit
-from chaos.privileges import NEEDS_ROOT
+from chaos.lab.capabilities import CapabilityMissing, detect
+from chaos.lab.harness import Harness, NoLeader
+from chaos.lab.privileges import NEEDS_ROOT
+from chaos.load.traffic import Stuck, Watcher, traffic
 from chaos.program import session
 from chaos.program.options import ProgramOptions
+from chaos.records import directory
+from chaos.records.directory import Run
+from chaos.records.environment import commit, load_average, machine, now
+from chaos.records.history import AnyRecord, OutageLimit
 from chaos.scenarios import Scenario
-from chaos.traffic import Stuck, Watcher, traffic
 from chaos.workload import Size
-from node.errors import LocalClusterError
+from node.host.errors import LocalClusterError
 from qaexchange import ClientError
 from storage.release import RELEASE
 

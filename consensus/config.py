@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from consensus.membership import Membership
+from consensus.members.membership import Membership
 from consensus.network.tls import TlsFiles
 from consensus.ports import Member
 
@@ -14,8 +14,8 @@ from consensus.ports import Member
 class ReplicaConfig:
     """Settings of one replica. All members need the same `cluster` and, initially, the same `members`.
 
-    `members` applies until the log has a membership (`consensus.membership`); after that it only provides fallback
-    addresses. `node` is one of them, and supplies the addresses and disk id that this node reports.
+    `members` applies until the log has a membership (`consensus.members.membership`); after that it only provides
+    fallback addresses. `node` is one of them, and supplies the addresses and disk id that this node reports.
 
     The default timings suit a process that also serves the API on shared cores: at 40 ms, a follower must miss seven
     heartbeats before it may ask for an election. They determine failover time only for a paused or partitioned leader.

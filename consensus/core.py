@@ -24,10 +24,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 
-from consensus import lease
-from consensus.cluster_clock import BROADCAST_S, ClusterClock
 from consensus.config import ReplicaConfig
-from consensus.elections import Elections
 from consensus.errors import (
     ChangeRefused,
     ConsensusError,
@@ -37,30 +34,33 @@ from consensus.errors import (
     Overloaded,
     TransferRefused,
 )
-from consensus.fanout import Fanout
-from consensus.giving_way import HAND_OVER_S, GivingWay, log_handover
-from consensus.group_commit import Batch, Done
-from consensus.health import Health
-from consensus.leadership_transfer import TransferDone, Transfers
+from consensus.flow_control.fanout import Fanout
+from consensus.flow_control.group_commit import Batch, Done
+from consensus.flow_control.overload import WINDOW_MIN, AdmissionController
+from consensus.leadership import lease
+from consensus.leadership.elections import Elections
+from consensus.leadership.giving_way import HAND_OVER_S, GivingWay, log_handover
+from consensus.leadership.leadership_transfer import TransferDone, Transfers
+from consensus.leadership.reads import ReadDone, Reads
+from consensus.leadership.successors import Successors
 from consensus.log import entry
 from consensus.log.journal import Journal
 from consensus.log.pinned_log import Applied, PinnedLog
-from consensus.membership import Membership
-from consensus.membership_changes import Change, ChangeDone, MembershipChanges
+from consensus.loop.pacing import EXPIRY_S, Pacing
+from consensus.members.cluster_clock import BROADCAST_S, ClusterClock
+from consensus.members.membership import Membership
+from consensus.members.membership_changes import Change, ChangeDone, MembershipChanges
+from consensus.monitoring.health import Health
 from consensus.network.peer_admission import PeerInfo
-from consensus.overload import WINDOW_MIN, AdmissionController
-from consensus.pacing import EXPIRY_S, Pacing
-from consensus.peers import Peer, PeerSet
 from consensus.ports import STALLED_S, LoggedEntry, PeerStatus, ReplicaStatus, Role, StateMachine
-from consensus.raft import Raft
-from consensus.reads import ReadDone, Reads
+from consensus.protocol.peers import Peer, PeerSet
+from consensus.protocol.raft import Raft
+from consensus.protocol.transport import Following, Transport
 from consensus.snapshotting.disk_jobs import DiskJobs
 from consensus.snapshotting.snapshot_receiver import SnapshotReceiver
 from consensus.snapshotting.snapshot_sender import SnapshotSender
 from consensus.snapshotting.snapshot_turns import SnapshotTurns
 from consensus.snapshotting.snapshots import Snapshots, header_of
-from consensus.successors import Successors
-from consensus.transport import Following, Transport
 from storage.release import RELEASE
 from storage.snapshot_store import Header, Snapshot, SnapshotStore
 from storage.wal import SyncJob

@@ -1,21 +1,17 @@
-"""One exchange node as a process. `app` runs its `parts`, and `process` handles its signals and exit status.
+"""The exchange, and everything that runs it. Each package imports only those below it in this list.
 
-* `exchange`: the deterministic state machine; `native` compiles it with mypyc; `state_machine` connects it to Raft
-* `market`: views of trading data; `terms`: instrument definitions as users write them
-* `history`, `snapshots`, `backup`: queryable history, state snapshots and backups
-* `rescue`: rejects a logged command that stops every node
-* `tasks`: background tasks, such as bootstrap, contract rollover and disk monitoring
-* `config`: loads and validates `cluster.toml`; `install`: sets up a node on a server
-* `security`: secrets, TLS certificates and disk identity
-* `observability`: statistics, cluster status, tracing and dashboards
-* `runtime`: process-level utilities, such as logging, clocks and garbage collection
-* `cli`, `console`: the command line and its terminal output
-* `local`: a cluster on one machine, with demo traders; `testing`: the processes behind `qaexchange.testing`
-* `recordings`: reads files of recorded ticks and bars
-* `playback`: plays recordings as orders; `generator`: a seeded, simulated market; `live`: plays a real feed
+* `cli`: the command line
+* `ops`: the tools that install, check and test a cluster, and a cluster on one machine
+* `server`: the running node
 * `backtest`: runs a strategy on the state machine alone
-* `messages`: rejection texts in English and Chinese; `doctor`: diagnostics
-* `replay`, `lobster`: replay of a recorded NASDAQ trading day
+* `backup`: backups, and recovery from them
+* `history`: the queryable history, and snapshots of the state
+* `prices`: generated, recorded and live markets
+* `recordings`: reads files of ticks and bars
+* `host`: the settings, secrets and compiled code of a process, and its view of the machine and the cluster
+* `views`: market data and rejection texts, which are derived from events
+* `terms`: instrument definitions as users write them
+* `exchange`: the deterministic state machine
 """
 
 import storage.user_modules  # noqa: F401 (installs an import hook)

@@ -2,7 +2,7 @@
 
 Compiled code checks its type annotations at run time, which finds callers that pass stand-in objects. It does not see
 patched functions, so tests that need one have the mark `interpreted`, and are left out. Tests that lower a limit of a
-compiled module pass only on the build of `tests.node.native.line_coverage`.
+compiled module pass only on the build of `tests.node.host.native.line_coverage`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from node.native import fallback, loader
+from node.host.native import fallback, loader
 
 if not loader.use():
     raise ImportError(f"no native build: {loader.why_not()}; run `qaexchange compile`")

@@ -17,10 +17,10 @@ import hypothesis
 import pytest
 from hypothesis.internal.conjecture import providers
 
-from node import open_files
 from node.history import query_pool
-from node.local import cluster as local_cluster
-from node.native import loader as native_loader
+from node.host import open_files
+from node.host.native import loader as native_loader
+from node.ops.local import cluster as local_cluster
 from tests.portable import IS_PORTABLE, SELECTION
 
 if not IS_PORTABLE:  # only Linux has what the fork servers need

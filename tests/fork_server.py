@@ -32,7 +32,7 @@ from typing import IO, Any, Final
 import bcrypt
 import trio
 
-from node.native import loader as native_loader
+from node.host.native import loader as native_loader
 
 if __name__ == "__main__":
     native_loader.use()  # as the CLI does, before the first import of a compiled module
@@ -40,16 +40,16 @@ if __name__ == "__main__":
 from api.ports import QueryLimits
 from api.settings import PASSWORD_COST_MIN
 from node.history import query_pool
-from node.local import cluster as local_cluster
-from node.local.cluster import start_process
+from node.ops.local import cluster as local_cluster
+from node.ops.local.cluster import start_process
 
 # The second line of each list has lazily imported modules that most processes end up needing.
 NODE: Final = (
-    "node.app", "node.cli.operations.serve", "chaos.node_control",
+    "node.server.app", "node.cli.operations.serve", "chaos.lab.node_control",
     "api.http.hypercorn_server", "httpcore", "cryptography.hazmat.backends.openssl.backend",
 )  # fmt: skip
 COMMAND: Final = (
-    "node.cli.*", "chaos.cli", "node.replay",
+    "node.cli.*", "chaos.cli", "node.ops.replay",
     "typer._adapters", "httpcore", "cryptography.hazmat.backends.openssl.backend",
 )  # fmt: skip
 # safe to fork: polars starts threads only on first use
@@ -64,7 +64,7 @@ TITLE_BYTES: Final = 4_000  # space reserved for the process title in `ps`
 
 
 class Child:
-    """A forked process, with the subset of `subprocess.Popen` that `node.local.cluster` uses."""
+    """A forked process, with the subset of `subprocess.Popen` that `node.ops.local.cluster` uses."""
 
     def __init__(self, parent: ForkServer, pid: int, stdin: Any) -> None:
         self.pid = pid
@@ -163,7 +163,7 @@ class ForkServer:
 
 
 class ForkServerPool:
-    """Forking replacements for `node.local.cluster.start_process` and `query_pool.QueryProcess.start`."""
+    """Forking replacements for `node.ops.local.cluster.start_process` and `query_pool.QueryProcess.start`."""
 
     def __init__(self, ancestors: Path | None = None) -> None:
         """`ancestors` is the socket directory of the shared fork servers, when running under xdist."""
@@ -328,16 +328,16 @@ def _import(name: str) -> None:
 
 
 def _start_node(program: str, command: Sequence[str], output: IO[bytes], environ: Mapping[str, str]) -> Any:
-    """Replace `node.local.cluster.start_process` inside a CLI command, to start nodes through the launcher."""
+    """Replace `node.ops.local.cluster.start_process` inside a CLI command, to start nodes through the launcher."""
     return start_process([program, *command[len(STARTS) + 2 :]], output, environ)
 
 
 def main() -> None:
     for name in sys.argv[2:-1]:
         _import(name)
-    if "node.app" in sys.modules:
-        from node.config import default as config_default
-        from node.config import loader as config_loader
+    if "node.server.app" in sys.modules:
+        from node.host.config import default as config_default
+        from node.host.config import loader as config_loader
 
         config_loader.load_config(config_default.path(), {})  # caches the product table and msgspec's type info
     bcrypt.gensalt = quick_salt

@@ -16,11 +16,11 @@ from pathlib import Path
 
 import pytest
 
-from chaos import network
-from chaos.network import OUTSIDE, Network
-from node.config.loader import load_config
-from node.config.writer import with_table
-from node.install import bundle
+from chaos.lab import network
+from chaos.lab.network import OUTSIDE, Network
+from node.host.config.loader import load_config
+from node.host.config.writer import with_table
+from node.ops.install import bundle
 from tests.markdown_steps import Step, says, steps_in
 from tests.raft_timings import RELAXED_TIMINGS
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 
 pytestmark = pytest.mark.integration
 

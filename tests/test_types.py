@@ -16,12 +16,12 @@ LINUX_ONLY = (
     "api/shm/*",
     "api/workers/*",
     "node/cli/trading/ctp_front.py",
-    "node/doctor/*",
+    "node/ops/doctor/*",
     "node/history/pipeline.py",
-    "node/install/systemd_unit.py",
-    "node/native/build.py",
-    "node/rescue/search.py",
-    "node/snapshots/writer.py",
+    "node/ops/install/systemd_unit.py",
+    "node/host/native/build.py",
+    "node/backup/rescue/search.py",
+    "node/history/snapshots/writer.py",
     "storage/engine/table_worker.py",
 )
 

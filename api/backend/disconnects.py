@@ -17,7 +17,7 @@ from api.leader import Leadership
 from api.limits.connections import mark_known
 from api.ports import ReplicaPort
 from consensus.errors import ConsensusError
-from consensus.ticks import next_tick
+from consensus.loop.ticks import next_tick
 from node.exchange.codec import encode_command
 from node.exchange.commands import LoseSession
 from node.exchange.identity.cancel_on_disconnect import key_of

@@ -14,7 +14,7 @@ from node.exchange.contracts.listing import ENDED
 from node.exchange.machine import Machine
 from node.exchange.markets.history_import import DAILY
 from node.exchange.trading_day.calendar import DAY_SECONDS, Calendar, day_number, moment
-from node.generator.past_month import first_traded_day, past_month
+from node.prices.generator.past_month import first_traded_day, past_month
 
 
 def catalogue(machine: Machine) -> Catalogue:

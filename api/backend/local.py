@@ -34,8 +34,8 @@ from node.exchange.codec import encode_command
 from node.exchange.commands import ArmSession
 from node.exchange.events import CommandRejected
 from node.exchange.identity.cancel_on_disconnect import key_of
-from node.market.candles import Bar
-from node.market.exchange_identity import identity_of
+from node.views.candles import Bar
+from node.views.exchange_identity import identity_of
 
 T = TypeVar("T")
 L = TypeVar("L")

@@ -2,7 +2,7 @@
 
 They return the encoded command, or None for anything unusual or invalid. The general code (`handlers.TO_COMMAND`) then
 builds the command or the error. Both give the same command for the same request. This module is compiled
-(`node.native`).
+(`node.host.native`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Encodes plain limit orders and cancels without building a command object first.
 
 The bytes equal those of `codec.encode_command`, and `node.exchange.execution.plain_reader` reads them.
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

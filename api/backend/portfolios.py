@@ -24,8 +24,8 @@ from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import Position
 from node.exchange.machine import Machine
 from node.exchange.queries import Lots, account_figures, lots, retained_expiries, statements
-from node.market.tape import Fill
-from node.messages.render import chinese
+from node.views.messages.render import chinese
+from node.views.tape import Fill
 from qaexchange.bodies.conditionals import ConditionalRow
 
 FINISHED_MAX: Final = 1_000  # finished orders in the first snapshot, in addition to the live ones

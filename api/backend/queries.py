@@ -35,7 +35,7 @@ from api.backend.values import (
 )
 from api.ports import QueryOutput
 from api.schemas import trading as trading_schemas
-from node.market.candles import Bar
+from node.views.candles import Bar
 from qaexchange.bodies.conditionals import ConditionalRow
 
 T = TypeVar("T")

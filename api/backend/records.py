@@ -1,7 +1,7 @@
 """The limit orders and cancels of a `packed_records` message (api/ws/PROTOCOL.md), and their exchange commands.
 
 A record means the same as a row of `packed_orders`, but the fields that its group holds are looked up and encoded only
-once. Anything unusual is converted to a row. This module is compiled (`node.native`).
+once. Anything unusual is converted to a row. This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
-from api.audit_origin import origin_of
+from api.audit.origin import origin_of
 from api.backend import queries as backend_queries
 from api.backend.access import deny
 from api.backend.values import LoginResult, caller_of

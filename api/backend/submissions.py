@@ -1,4 +1,4 @@
-"""Turns socket orders into commands, and their results into replies. This module is compiled (`node.native`)."""
+"""Turns socket orders into commands, and their results into replies. This module is compiled (`node.host.native`)."""
 
 from __future__ import annotations
 

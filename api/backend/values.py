@@ -17,7 +17,7 @@ from node.exchange.commands import InstrumentTerms
 from node.exchange.events import AccountSettled, ExpiryClosed, TradeExecuted
 from node.exchange.funds.cash_flows import Flow
 from node.exchange.queries import AccountFigures, Lots, PositionFigures, figures_at
-from node.market.tape import Fill
+from node.views.tape import Fill
 from qaexchange.bodies.accounts import Account
 from qaexchange.bodies.announcements import Announcement
 from qaexchange.bodies.events import AlertEvent, ConditionalEvent, LiquidationEvent, LoginEvent, WatchedOrder

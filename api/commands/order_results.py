@@ -1,6 +1,6 @@
 """Builds the result of placing, cancelling or modifying an order from the events of its command.
 
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from node.exchange.funds.duplicate_payments import Payment
 from node.exchange.funds.returns import signed_amount
 from node.exchange.machine import Machine
 from node.exchange.messages import Message
-from node.messages.render import english
+from node.views.messages.render import english
 
 
 def about_earlier_adjustment(machine: Machine, command: Payment, log_index: int) -> str:

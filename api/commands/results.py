@@ -51,7 +51,7 @@ from node.exchange.types import (
     ConditionalState,
     FundsKind,
 )
-from node.messages.render import chinese, english
+from node.views.messages.render import chinese, english
 from qaexchange.bodies.orders import OrderResult as RepeatedResult
 
 

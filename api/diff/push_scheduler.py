@@ -14,7 +14,7 @@ import trio
 
 from api.sockets.fanout import Fanout
 from api.supervisor import Supervisor
-from consensus.ticks import next_tick
+from consensus.loop.ticks import next_tick
 
 log = logging.getLogger(__name__)
 

@@ -1,6 +1,6 @@
 """Splits a byte stream into FIX messages, and wraps outgoing ones in their length and checksum.
 
-Messages are handled as Latin-1 text, in which each character is one byte. This module is compiled (`node.native`).
+Messages are handled as Latin-1 text, in which each character is one byte. This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

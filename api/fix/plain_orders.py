@@ -2,7 +2,7 @@
 
 A client's orders nearly always have the same tags in the same order. The expression is built from an order that the
 general parser accepted. A message that does not match goes to the general parser, which gives the same command or
-reports the error. This module is compiled (`node.native`).
+reports the error. This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Encodes the reports of `api.backend.fix.reports` as FIX messages. This module is compiled (`node.native`)."""
+"""Encodes the reports of `api.backend.fix.reports` as FIX messages. This module is compiled (`node.host.native`)."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from typing import Final
 import trio
 from cachetools import LRUCache
 
-from api.audit_origin import origin_of
+from api.audit.origin import origin_of
 from api.backend.access import deny
 from api.backend.fix.gateway import FixGateway
 from api.backend.fix.reports import BUSTED, Execution

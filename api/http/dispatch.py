@@ -19,7 +19,7 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
-from api.audit_origin import origin_of
+from api.audit.origin import origin_of
 from api.cancellation import while_connected
 from api.errors import NOT_LEADER, REDIRECT_HINT, ApiError, Forbidden, Internal, Unauthenticated
 from api.http.content_encoding import negotiate
@@ -45,7 +45,7 @@ from api.services import Services
 from consensus.errors import ConsensusError, NotLeader, OutcomeUnknown
 from node.exchange.identity.users import User
 from node.exchange.rejects import REQUEST_ID_REUSED, SETTLEMENT_IN_PROGRESS
-from node.market.exchange_identity import identity_of
+from node.views.exchange_identity import identity_of
 
 log = logging.getLogger(__name__)
 

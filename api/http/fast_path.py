@@ -41,8 +41,8 @@ from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S
 from api.limits.pacing import PACED_MAX
 from api.rest.route import JSON, Access, Route
 from api.services import Services
+from consensus.loop.ticks import next_tick
 from consensus.network.handshake import WOULD_BLOCK
-from consensus.ticks import next_tick
 from qaexchange import poller
 
 PARTIAL_REQUEST_S: Final = 0.25  # wait this long for the rest of a request, then pass it to Hypercorn

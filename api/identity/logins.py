@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.audit_origin import origin_of
+from api.audit.origin import origin_of
 from api.errors import (
     LOGIN_DELAYED,
     LOGIN_FAILED,

@@ -10,7 +10,7 @@ from base64 import urlsafe_b64encode
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from api.audit_origin import address_in
+from api.audit.origin import address_in
 from api.errors import ApiError, Malformed
 from api.identity.attempt_limits import PER_ADDRESS, PER_NAME
 from api.identity.client_address import address_key

@@ -1,7 +1,7 @@
 """Spreads the work of thousands of connections that open or close together over many passes of the event loop.
 
 trio runs every runnable task before it polls for I/O again, so a long pass delays Raft's heartbeats. The time slices of
-`consensus.scheduler` do not help here: opening or closing takes many task switches, and a slice ends at the first.
+`consensus.loop.scheduler` do not help here: opening or closing takes many task switches, and a slice ends at the first.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@
   that clients and load balancers looking for a node to write to skip it.
 * `/health`: this node leads a cluster that commits, or follows a leader that it can reach. Its disk is not stalled.
 
-`consensus.health` judges what is stalled; this module puts the results into words.
+`consensus.monitoring.health` judges what is stalled; this module puts the results into words.
 """
 
 from __future__ import annotations

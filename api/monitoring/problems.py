@@ -1,7 +1,8 @@
 """The kinds of problems that a node reports.
 
 If users get errors or data is at risk, an alert fires, and `doctor` says the same. A node therefore has one list of its
-current problems (`node.parts.health`), which the log, `status`, `doctor`, the console and `qaexchange_problem` read.
+current problems (`node.server.parts.health`), which the log, `status`, `doctor`, the console and `qaexchange_problem`
+read.
 
 The command line uses this module to describe nodes that have no such list, so it must stay quick to import.
 """
@@ -14,7 +15,7 @@ from typing import Final, Literal, NamedTuple
 from consensus.ports import BEHIND_MAX
 from qaexchange.bodies.admin.cluster import Problem
 
-CLOCK_WARN_MS: Final = 2_000  # a smaller offset may be network delay (`consensus.cluster_clock`)
+CLOCK_WARN_MS: Final = 2_000  # a smaller offset may be network delay (`consensus.members.cluster_clock`)
 INVARIANT_BROKEN: Final = (
     "its last snapshot breaks an invariant of the exchange; run `qaexchange verify` on its data directory, and see "
     "docs/alerts.md#exchangeinvariantbroken"

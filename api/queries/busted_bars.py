@@ -13,8 +13,8 @@ from api.queries.history_pages import select, text
 from node.exchange.commands import BarWithout
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.types import MONEY_SCALE
-from node.market.candles import CLOCK_PERIODS, OPENING
-from node.market.fill import Fill
+from node.views.candles import CLOCK_PERIODS, OPENING
+from node.views.fill import Fill
 
 NEVER: Final = 2**63 - 1
 PRICES: Final = ("FIRST", "MAX", "MIN", "LAST")

@@ -22,7 +22,7 @@ from node.exchange.commands import BustDetailedTrade, BustTrade
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.messages import Message
 from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE, Offset
-from node.market.tape import PUBLIC_TRADES_MAX
+from node.views.tape import PUBLIC_TRADES_MAX
 
 RETRY_MS: Final = 500
 

@@ -16,7 +16,7 @@ from node.exchange.events import TradeExecuted
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 from node.exchange.types import MONEY_SCALE, Offset
-from node.market.fill import Fill
+from node.views.fill import Fill
 
 ROWS_PER_QUERY: Final = 5_000
 

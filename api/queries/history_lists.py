@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from api.audit_origin import split_origin
+from api.audit.origin import split_origin
 from api.context import ApiContext
 from api.errors import SERVICE_UNAVAILABLE, ApiError
 from api.ports import Scope

@@ -22,7 +22,7 @@ from api.render import objects as render
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
-from node.market.tape import Fill
+from node.views.tape import Fill
 
 T = TypeVar("T")
 ROWS_PER_SLICE: Final = 2_000  # rows examined before yielding: a millisecond or two

@@ -1,6 +1,6 @@
 """Lists an instrument's latest trades.
 
-A listed contract has them all in memory. An expired one keeps only its last few there (`node.market.tape`), so the
+A listed contract has them all in memory. An expired one keeps only its last few there (`node.views.tape`), so the
 earlier ones come from the history, for as long as it has them.
 """
 
@@ -14,7 +14,7 @@ from api.queries.busts import mark_busted
 from api.queries.history_pages import Row, select, text
 from api.render import objects as render
 from node.exchange.contracts.instruments import Instrument
-from node.market.fill import Fill
+from node.views.fill import Fill
 
 
 async def latest(context: ApiContext, instrument: Instrument, limit: int) -> list[Fill | Row]:

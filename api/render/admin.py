@@ -26,7 +26,7 @@ from node.exchange.types import (
     RiskLevel,
     UserStatus,
 )
-from node.messages.render import english
+from node.views.messages.render import english
 
 USER_STATUSES: Final = tuple(status.name.lower() for status in UserStatus)
 FREEZES: Final = tuple(kind.name.lower() for kind in FreezeKind)

@@ -1,6 +1,6 @@
 """Computes the API field values of orders, trades, accounts and positions. It runs for every order and event.
 
-This module is compiled (`node.native`). `api.render.objects` exports its names, and renders everything else.
+This module is compiled (`node.host.native`). `api.render.objects` exports its names, and renders everything else.
 """
 
 from __future__ import annotations

@@ -70,9 +70,9 @@ from node.exchange.types import (
     UserStatus,
     half_even,
 )
-from node.market.tape import Fill
-from node.messages.render import chinese, english
 from node.terms.products import shipped
+from node.views.messages.render import chinese, english
+from node.views.tape import Fill
 from qaexchange.bodies import accounts, market, orders, positions, receipts, trades
 
 Level = tuple[int, int, int]  # price in ticks, lots, orders

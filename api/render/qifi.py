@@ -26,7 +26,7 @@ from node.exchange.funds.positions import SUM, Position
 from node.exchange.machine import Machine
 from node.exchange.queries import AccountFigures, PositionFigures, SideFigures, account_figures, position_figures
 from node.exchange.types import FundsKind, OrderState, PriceType
-from node.market.tape import Fill, Tape
+from node.views.tape import Fill, Tape
 
 BROKER_NAME: Final = "QAEXCHANGE"
 STATUS_OK: Final = 200

@@ -33,7 +33,7 @@ from api.rest.route import Call, Result, Route, read
 from api.schemas import big_integers
 from api.schemas.changes import ChangesQuery
 from node.exchange.machine import Machine
-from node.market.exchange_identity import identity_of
+from node.views.exchange_identity import identity_of
 
 NOW: Final = "now"
 _CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?")

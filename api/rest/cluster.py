@@ -42,7 +42,7 @@ from consensus.ports import AddMember, Member, MemberChange, RemoveMember, Repla
 from node.exchange.codec import encode_command
 from node.exchange.commands import RecordAccess
 from node.exchange.markets.live_prices import has_real_prices
-from node.market.exchange_identity import identity_of
+from node.views.exchange_identity import identity_of
 from qaexchange.bodies.nodes import Leader
 
 log = logging.getLogger(__name__)

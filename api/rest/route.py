@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from api.audit_origin import origin_of
+from api.audit.origin import origin_of
 from api.commands.trading import check_admission, require_disk_space
 from api.context import ApiContext
 from api.errors import Refused, Unauthenticated, from_consensus

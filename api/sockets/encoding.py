@@ -1,6 +1,6 @@
 """Encodes outgoing messages as WebSocket frames, once for all subscribers.
 
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """K-line feeds: the open bar is sent a few times a second while it changes, and once more when it closes.
 
-The bars come from `node.market.candles`, which builds them shortly after an entry is applied. If a feed fails, only its
+The bars come from `node.views.candles`, which builds them shortly after an entry is applied. If a feed fails, only its
 subscribers are disconnected, so that no client continues with a gap.
 """
 
@@ -17,7 +17,7 @@ from api.backend.queries import BarsAreBehind, ClosedBars, OpenBar
 from api.backend.values import BookUpdate
 from api.sockets.encoding import Broadcast
 from api.sockets.feed import Feed
-from node.market.candles import DAY, Bar
+from node.views.candles import DAY, Bar
 
 log = logging.getLogger(__name__)
 

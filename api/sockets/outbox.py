@@ -2,7 +2,7 @@
 
 `write` never blocks a publisher. The queue is limited, and a client that does not read is disconnected.
 
-Under the `CORK`, small writes are held and then sent together. This module is compiled (`node.native`).
+Under the `CORK`, small writes are held and then sent together. This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

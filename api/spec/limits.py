@@ -45,7 +45,7 @@ from node.exchange.limits import quotas, work_budget
 from node.exchange.machine import Machine
 from node.exchange.markets import history_import
 from node.exchange.stops import brackets, conditionals
-from node.market import tape
+from node.views import tape
 from qaexchange.bodies.limits import Limit
 
 PATH: Final = Path(__file__).parents[2] / "docs" / "limits.md"

@@ -1,9 +1,9 @@
 """Flow control in an API worker: decides when to read from clients, and when to reject orders because of overload.
 
-Messages from the node are handled first, and clients share the remaining time (`consensus.scheduler`), just as the node
-puts Raft before its clients. The worker detects overload (`consensus.overload`) from the round-trip time of its own
-orders, which covers every queue: unread sockets, the link to the node in both directions, and the node itself. Each
-worker backs off independently, as TCP connections on one network do.
+Messages from the node are handled first, and clients share the remaining time (`consensus.loop.scheduler`), just as the
+node puts Raft before its clients. The worker detects overload (`consensus.flow_control.overload`) from the round-trip
+time of its own orders, which covers every queue: unread sockets, the link to the node in both directions, and the node
+itself. Each worker backs off independently, as TCP connections on one network do.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from typing import Any, Final
 import trio
 
 from api.workers.link import Link
-from consensus.overload import TARGET_DELAY_S, AdmissionController
-from consensus.scheduler import REST_S, Scheduler
+from consensus.flow_control.overload import TARGET_DELAY_S, AdmissionController
+from consensus.loop.scheduler import REST_S, Scheduler
 
 QUIET_S: Final = 0.1  # check interval when idle: no message signals the end of an overload
 

@@ -25,7 +25,7 @@ from api.sockets.feed import Feed, FeedKey
 from api.sockets.klines import KlineFeed
 from api.sockets.market import Market
 from api.ws import messages
-from node.market.candles import DAY, Bar, daily_start_ns
+from node.views.candles import DAY, Bar, daily_start_ns
 from qaexchange.bodies.events import BookDelta, BookSnapshot
 
 

@@ -1,6 +1,6 @@
 """The code that runs for every message of an authenticated `/ws` socket: incoming requests and private events.
 
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

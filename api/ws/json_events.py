@@ -1,7 +1,8 @@
 """Writes a user's trade and order events as JSON text, without building a message object for each.
 
 The text is the same as that of `private_events.to_broadcast`. The field names and the enum values come from templates,
-which are ordinary messages encoded with a placeholder for every other value. This module is compiled (`node.native`).
+which are ordinary messages encoded with a placeholder for every other value. This module is compiled
+(`node.host.native`).
 """
 
 from __future__ import annotations

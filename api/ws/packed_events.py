@@ -1,4 +1,4 @@
-"""Builds the `packed_events` message of `/ws` (PROTOCOL.md). This module is compiled (`node.native`).
+"""Builds the `packed_events` message of `/ws` (PROTOCOL.md). This module is compiled (`node.host.native`).
 
 The orders or trades of one user in one log entry differ in few fields. The message lists the other fields once per
 group, and sends ids, prices and money as integers, so the node formats and the client parses far fewer values.

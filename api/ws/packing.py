@@ -1,6 +1,6 @@
 """The loops over a batch of `/ws` requests: counting them by type, and packing their replies (PROTOCOL.md).
 
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The commands from one read are proposed together, and reading continues while they commit. A query or subscription runs
 only after all earlier requests have their replies, so a socket always reads its own writes. This module is
-compiled (`node.native`).
+compiled (`node.host.native`).
 """
 
 from __future__ import annotations

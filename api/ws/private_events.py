@@ -1,6 +1,6 @@
 """Converts a user's private events (trades, order updates and account updates) to `/ws` messages.
 
-This module is compiled (`node.native`).
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 A frame is charged once per request type, so an array's orders are all accepted or all rejected, and likewise its
 cancels. `ping` and malformed messages are free, because rejecting them costs as much as answering them. This module is
-compiled (`node.native`).
+compiled (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ exchange settles once a week and stores no history rows; `benchmarks.old_exchang
 
 from __future__ import annotations
 
-from node.native import loader
+from node.host.native import loader
 
 if __name__ == "__main__":
     loader.use()
@@ -24,16 +24,16 @@ from typing import Final
 
 from benchmarks.old_exchange.directory import initialise, write_snapshots
 from benchmarks.old_exchange.simulation import STUDENT_CASH, Simulation
-from node.config import default as config_default
-from node.config.loader import ClusterConfig, tables_of
-from node.config.writer import to_toml
 from node.exchange import commands
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.markets.snapshot_orders import TRADES_MAX
 from node.exchange.types import MONEY_SCALE, InstrumentStatus, Offset, PriceType, TimeCondition, UserStatus
 from node.history.store import DIRECTORY
-from node.local.cluster import loopback_nodes
-from node.market.tape import PUBLIC_TRADES_MAX
+from node.host.config import default as config_default
+from node.host.config.loader import ClusterConfig, tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
+from node.views.tape import PUBLIC_TRADES_MAX
 from storage.engine.lsm import Lsm
 
 WEEK_NS: Final = 7 * 86_400 * 10**9

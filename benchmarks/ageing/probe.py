@@ -5,7 +5,7 @@ python -m benchmarks.ageing.probe DIRECTORY [--idle SECONDS]
 
 from __future__ import annotations
 
-from node.native import loader
+from node.host.native import loader
 
 if __name__ == "__main__":
     loader.use()
@@ -30,10 +30,10 @@ import trio
 
 from benchmarks.environment import process_tree, tree_cpu_seconds
 from node.backup.rebuild import Rebuilt
-from node.config.loader import ClusterConfig, load_config
-from node.local.cluster import LocalCluster
-from node.snapshots import views
-from node.snapshots.in_process import InProcessSnapshotter
+from node.history.snapshots import views
+from node.history.snapshots.in_process import InProcessSnapshotter
+from node.host.config.loader import ClusterConfig, load_config
+from node.ops.local.cluster import LocalCluster
 from storage.snapshot_store import SnapshotStore
 
 REPEATS: Final = 3

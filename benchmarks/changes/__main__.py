@@ -39,9 +39,9 @@ from benchmarks.fixed_rate import WARM_UP_S, offer
 from benchmarks.headline.flow import MID_TICKS
 from benchmarks.report import Figure, show
 from benchmarks.wire_load import RECEIVE_BYTES, apart, masked
-from node.local.cluster import LocalCluster
-from node.replay import instrument
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
+from node.ops.replay import instrument
 from qaexchange import SyncClient
 
 RATE: Final = 5_000

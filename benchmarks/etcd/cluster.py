@@ -18,7 +18,7 @@ from typing import Any
 import trio
 
 from consensus.config import ReplicaConfig
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 
 NAMES = ("e1", "e2", "e3")
 HOW_TO_INSTALL = "apt-get install etcd-server (Debian), or put the etcd binary on PATH"

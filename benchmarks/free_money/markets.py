@@ -12,16 +12,16 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from benchmarks.free_money.desk import START_NS, Desk
-from node.config import default as config_default
-from node.config.loader import load_config
 from node.exchange.commands import ListInstrument, PlaySnapshot
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import MONEY_SCALE
-from node.generator import fit
-from node.generator.market import GeneratedMarket
-from node.generator.profile import STEP_NS, STEPS_PER_MINUTE, typical
-from node.playback.contracts import Configured, terms_of
-from node.playback.packing import Target, commands_of
+from node.host.config import default as config_default
+from node.host.config.loader import load_config
+from node.prices.generator import fit
+from node.prices.generator.market import GeneratedMarket
+from node.prices.generator.profile import STEP_NS, STEPS_PER_MINUTE, typical
+from node.prices.playback.contracts import Configured, terms_of
+from node.prices.playback.packing import Target, commands_of
 from node.recordings import bar_paths
 from node.recordings.model import Bar, Contract, Snapshot
 from node.recordings.reader import open_recording

@@ -10,7 +10,7 @@ from benchmarks.free_money.desk import Desk
 from benchmarks.free_money.markets import PRODUCTS, Run, played
 from benchmarks.free_money.strategies import SINGLE_MONTH, Strategy
 from node.exchange.levels.rules import NEWEST
-from node.generator.profile import STEPS_PER_MINUTE
+from node.prices.generator.profile import STEPS_PER_MINUTE
 from node.recordings.model import BUY, Snapshot
 
 T_MAX: Final = 3.0  # with 20 runs, a strategy without an edge exceeds this once in about 270 tries

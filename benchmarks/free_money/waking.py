@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from benchmarks.free_money.desk import START_NS, Desk
 from benchmarks.free_money.markets import generated
 from node.exchange.commands import ADDED
-from node.generator.market import GeneratedMarket
-from node.generator.profile import STEP_NS, STEPS_PER_MINUTE
+from node.prices.generator.market import GeneratedMarket
+from node.prices.generator.profile import STEP_NS, STEPS_PER_MINUTE
 
 MONTHS: Final = 8
 WAIT_STEPS: Final = 2 * STEPS_PER_MINUTE  # between two bets

@@ -34,7 +34,7 @@ import trio
 from benchmarks.headline import builds, summary
 from benchmarks.headline.rounds import SCENARIOS, Measurements, measure
 from benchmarks.report import show
-from chaos.released import NoRelease
+from chaos.lab.released import NoRelease
 
 
 async def compare(sides: list[builds.Build], options: argparse.Namespace) -> list[Measurements]:

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from chaos import released
-from node.native import loader as native_loader
+from chaos.lab import released
+from node.host.native import loader as native_loader
 
 CHECKOUT: Final = released.CHECKOUT
 LAST_RELEASE: Final = released.versions()[-1]

@@ -20,9 +20,9 @@ from benchmarks.environment import tree_cpu_seconds
 from benchmarks.headline.builds import Build
 from benchmarks.headline.load import USERS, Job, Pattern, Sample
 from benchmarks.wire_load import apart
-from node.local.cluster import Launch, LocalCluster
-from node.observability.cluster_status import NodeView, StatusPoller
-from node.security import client_tls
+from node.host.security import client_tls
+from node.host.status.cluster_status import NodeView, StatusPoller
+from node.ops.local.cluster import Launch, LocalCluster
 from qaexchange import TrioClient
 
 # Scenarios that share one cluster of three nodes, lightest first. The others each get a new cluster.

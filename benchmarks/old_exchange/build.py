@@ -9,7 +9,7 @@ fill the rest of the day. The demo trader's copied fills moved no money; the row
 
 from __future__ import annotations
 
-from node.native import loader
+from node.host.native import loader
 
 if __name__ == "__main__":
     loader.use()
@@ -29,11 +29,11 @@ import polars as pl
 from benchmarks.old_exchange import copies
 from benchmarks.old_exchange.directory import PASSWORD, initialise, write_snapshots
 from benchmarks.old_exchange.simulation import STUDENTS, Simulation
-from node.config import default as config_default
-from node.config.loader import ClusterConfig
 from node.exchange.trading_day.calendar import day_number, moment
 from node.history.archiver import LARGE_DAY_BYTES
 from node.history.store import ARCHIVE, DIRECTORY
+from node.host.config import default as config_default
+from node.host.config.loader import ClusterConfig
 from storage import parquet, times
 from storage.archive import Archive, Day, digest_of
 from storage.engine.lsm import Lsm

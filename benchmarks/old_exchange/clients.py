@@ -12,8 +12,8 @@ import trio
 from trio_websocket import open_websocket_url
 
 from benchmarks.old_exchange.directory import PASSWORD
-from node.config.loader import load_config
-from node.local.cluster import LocalCluster
+from node.host.config.loader import load_config
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 
 PATIENCE_S: Final = 120

@@ -15,7 +15,7 @@ import polars as pl
 
 from benchmarks.growth import ACCOUNT
 from node.exchange.trading_day.calendar import day_number, moment
-from node.market.candles import CLOCK_PERIODS, DAY, SECOND_NS
+from node.views.candles import CLOCK_PERIODS, DAY, SECOND_NS
 from storage import keys
 from storage.history import BOOKS, KLINES, TRADES
 from storage.parquet import GROUP_ROWS

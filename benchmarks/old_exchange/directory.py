@@ -11,8 +11,8 @@ from consensus.config import ReplicaConfig
 from consensus.log.pinned_log import Applied
 from consensus.log.restore import create_data_directory
 from node.backup.rebuild import Rebuilt
-from node.config.loader import ClusterConfig, load_config
-from node.security import certificates, disk_identity, secrets
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security import certificates, disk_identity, secrets
 
 PASSWORD: Final = "an old exchange"  # of every user
 

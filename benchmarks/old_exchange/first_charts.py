@@ -23,11 +23,11 @@ from benchmarks.old_exchange.__main__ import cpu_ms
 from benchmarks.old_exchange.build import build
 from benchmarks.old_exchange.clients import chart, running
 from benchmarks.report import Figure, show
-from node.config import default as config_default
-from node.config.loader import tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
-from node.market.candles import DAY
+from node.host.config import default as config_default
+from node.host.config.loader import tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
+from node.views.candles import DAY
 
 AGES_DAYS: Final = (8, 365)
 SAMPLE_S: Final = 3

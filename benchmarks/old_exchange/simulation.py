@@ -11,19 +11,19 @@ from benchmarks.old_exchange.copies import Steps
 from consensus.log import entry
 from consensus.log.log_records import LogEntryRecord
 from node.backup.rebuild import Rebuilt
-from node.config.loader import ClusterConfig
 from node.exchange import commands
 from node.exchange.codec import encode_command
 from node.exchange.events import CommandRejected
 from node.exchange.levels.rules import NEWEST
 from node.exchange.trading_day.timers import due_ns
 from node.exchange.types import MONEY_SCALE, Offset, PriceType, Role, TimeCondition
-from node.generator.market import GeneratedMarket
-from node.generator.profile import STEP_NS
-from node.local import demo
-from node.market.candles import DAY
-from node.tasks.market import bootstrap, rollover
+from node.host.config.loader import ClusterConfig
+from node.ops.local import demo
+from node.prices.generator.market import GeneratedMarket
+from node.prices.generator.profile import STEP_NS
+from node.server.tasks.market import bootstrap, rollover
 from node.terms.whole_market import extended
+from node.views.candles import DAY
 
 STUDENTS: Final = 40
 STUDENT_CASH: Final = 10_000_000

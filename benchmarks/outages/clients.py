@@ -102,8 +102,8 @@ def blocking_rest(job: Job) -> None:
 
 
 async def through_local_proxy(trade: Callable[[Job], None], job: Job) -> None:
-    from node.config.loader import load_config
-    from node.local.leader_proxy import LocalLeaderProxy
+    from node.host.config.loader import load_config
+    from node.ops.local.leader_proxy import LocalLeaderProxy
 
     async with trio.open_nursery() as nursery:
         port = await nursery.start(LocalLeaderProxy(load_config(Path(job.config)), port=0).run)
@@ -167,7 +167,7 @@ def quickfix(job: Job) -> None:
     from benchmarks import quickfix as stock
     from chaos.workload.fix_initiator import encode, now
     from node.cli.trading.fix import settings
-    from node.config.loader import load_config
+    from node.host.config.loader import load_config
 
     folder = Path(job.config).parent
     text = settings(load_config(Path(job.config)), job.user)

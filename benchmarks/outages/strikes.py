@@ -22,9 +22,9 @@ from api.http.leader_proxy import connect, tunnel
 from benchmarks.headline.builds import Build
 from benchmarks.headline.rounds import leader_of, running
 from benchmarks.outages.clients import MARK, PASSWORD, Job
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.observability.cluster_status import StatusPoller
-from node.security import client_tls
+from node.host.security import client_tls
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster, loopback_nodes
 from qaexchange import TrioClient
 
 PATIENCE_S: Final = 180.0

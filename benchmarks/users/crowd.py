@@ -17,7 +17,7 @@ import trio
 from benchmarks.headline.builds import Build
 from benchmarks.headline.rounds import leader_of, running
 from benchmarks.users import enrolling_node
-from node.local.cluster import Launch, LocalCluster
+from node.ops.local.cluster import Launch, LocalCluster
 
 
 class Phase(msgspec.Struct):

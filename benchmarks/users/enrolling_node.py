@@ -12,10 +12,13 @@ from typing import Any, Final
 
 import trio
 
+from node.cli import main
+
 VARIABLE: Final = "QAEXCHANGE_BENCH_USERS"
 BATCH: Final = 200
 NO_PASSWORD: Final = "$2b$10$" + "." * 53
 FUNDS: Final = 10**13  # money units
+TRIO_RUN: Final = trio.run
 
 
 async def enrol(services: Any) -> None:
@@ -49,12 +52,9 @@ async def publish(path: trio.Path, text: str) -> None:
     await path.with_suffix(".new").rename(path)
 
 
-def main() -> None:
-    from node.native import loader
-
-    loader.use()  # before the first import of a compiled module
+def run_with_enrolment(*arguments: Any, **options: Any) -> Any:
+    """Stand in for `trio.run`. By then the node has loaded its compiled modules, so its server may be imported."""
     from api import server
-    from node import cli
 
     create = server.services_for
 
@@ -64,8 +64,9 @@ def main() -> None:
         return services
 
     server.services_for = services_for
-    raise SystemExit(cli.main())
+    return TRIO_RUN(*arguments, **options)
 
 
 if __name__ == "__main__":
-    main()
+    trio.run = run_with_enrolment
+    raise SystemExit(main())

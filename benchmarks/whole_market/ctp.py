@@ -20,7 +20,7 @@ from benchmarks.environment import tree_cpu_seconds
 from benchmarks.headline.builds import Build
 from benchmarks.report import Figure
 from benchmarks.whole_market import exchange
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 
 QUERY, SUBSCRIBE = "CTP: CPU for the query of all quotes", "CTP: CPU for subscribing to all contracts"
 QUIET_S: Final = 2.0  # for the work that precedes the request to end

@@ -8,8 +8,8 @@ from typing import Any, Final
 import trio
 
 from benchmarks.headline.builds import Build
-from node.config.loader import tables_of
-from node.local.cluster import PASSWORD_COST_MIN, Launch, LocalCluster, loopback_nodes
+from node.host.config.loader import tables_of
+from node.ops.local.cluster import PASSWORD_COST_MIN, Launch, LocalCluster, loopback_nodes
 from qaexchange import Instrument, TrioClient
 
 SNAPSHOT_ENTRIES: Final = 500  # of a single node, so that its holds include several snapshots

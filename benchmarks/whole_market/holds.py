@@ -16,9 +16,9 @@ from api.fix.messages import timestamp
 from benchmarks.headline.builds import Build
 from benchmarks.report import Figure
 from benchmarks.whole_market import exchange, loop_probe
-from chaos import clocks
+from chaos.lab import clocks
 from chaos.workload.fix_initiator import Field, encode
-from node.local.cluster import Launch, LocalCluster
+from node.ops.local.cluster import Launch, LocalCluster
 from qaexchange import Instrument, NewOrder, TrioClient
 
 YEAR_S: Final = 364 * 86_400  # whole weeks

@@ -18,11 +18,11 @@ from typing import Final
 
 import trio
 
-from chaos import directory
 from chaos.attach.file import CommandFault
-from node.config.loader import ClusterConfig
-from node.local.cluster import describe_exit
-from node.runtime.plain_text import plain
+from chaos.records import directory
+from node.host.config.loader import ClusterConfig
+from node.host.runtime.plain_text import plain
+from node.ops.local.cluster import describe_exit
 
 HEAL_ATTEMPTS: Final = 3
 HEAL_PAUSE_S: Final = 2.0

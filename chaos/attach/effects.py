@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.observability.cluster_status import Overview
+from node.host.status.cluster_status import Overview
 
 LOOKS_MIN: Final = 3  # in a row; a healthy node on a busy machine can miss a poll
 

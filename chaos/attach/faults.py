@@ -14,11 +14,11 @@ from chaos.attach.commands import HEAL_ATTEMPTS, Commands, variables
 from chaos.attach.effects import Effect
 from chaos.attach.file import CommandFault, FaultFile
 from chaos.faults import NotInjected
-from chaos.history import Fault, OutageLimit, Phase
-from chaos.traffic import Stuck, Traffic
-from chaos.watch import EVERY_S
-from node.config.loader import ClusterConfig
-from node.observability.cluster_status import Overview, StatusPoller, explain, problems, sync_status
+from chaos.load.traffic import Stuck, Traffic
+from chaos.records.history import Fault, OutageLimit, Phase
+from chaos.records.watch import EVERY_S
+from node.host.config.loader import ClusterConfig
+from node.host.status.cluster_status import Overview, StatusPoller, explain, problems, sync_status
 
 MECHANISM: Final = "command"  # in the history; the checkers must not believe the name that a user gave a fault
 CALM_S: Final = 1.0  # of trading before each fault

@@ -11,19 +11,19 @@ from pathlib import Path
 import trio
 from msgspec.structs import asdict, replace
 
-from chaos import directory
+from chaos.attach.backups import fetch_logs
 from chaos.attach.faults import Injector, NotHealed
 from chaos.attach.file import FaultFile
-from chaos.backups import fetch_logs
-from chaos.directory import Run
 from chaos.faults import NotInjected
-from chaos.history import AnyRecord, Done, History, Unchecked
+from chaos.load.traffic import Attached, Stuck, Traffic, Watcher, traffic
+from chaos.records import directory
+from chaos.records.directory import Run
+from chaos.records.history import AnyRecord, Done, History, Unchecked
 from chaos.run import COMMAND, recorded
-from chaos.traffic import Attached, Stuck, Traffic, Watcher, traffic
 from chaos.workload import Size
-from node.config.loader import ClusterConfig
-from node.observability.cluster_status import StatusPoller
-from node.security import client_tls
+from node.host.config.loader import ClusterConfig
+from node.host.security import client_tls
+from node.host.status.cluster_status import StatusPoller
 from qaexchange import TrioClient
 
 

@@ -2,8 +2,8 @@
 
 A request whose client gives up has ended, with an unknown outcome. That is counted, and is no violation.
 
-Outage length is reported as a metric; only a failure to recover is a violation. `chaos.timeline` computes the outage
-per fault.
+Outage length is reported as a metric; only a failure to recover is a violation. `chaos.results.timeline` computes the
+outage per fault.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from math import inf
 
 from chaos.checkers.base import Checker
 from chaos.checkers.privacy import UNAUTHORIZED_ACTIONS
-from chaos.history import (
+from chaos.records.history import (
     RUN_ENDED,
     AnyRecord,
     Done,

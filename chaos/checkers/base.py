@@ -11,8 +11,8 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord
 
 VIOLATIONS_MAX: Final = 100  # described per checker; the rest are only counted
 

@@ -24,7 +24,7 @@ from chaos.checkers.base import Checker
 from chaos.checkers.played_fills import Range, bounds_after, is_fill_of_passed, limits_of, prices_of
 from chaos.checkers.private_fills import Copies, quotes_of
 from chaos.checkers.trade_prices import TradePrices
-from chaos.evidence import Begin, Step
+from chaos.records.evidence import Begin, Step
 from node.exchange.commands import Command, PlaceOrder, PlayMoment, PlaySnapshot, ResetContest
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import charges

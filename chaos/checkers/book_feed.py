@@ -12,8 +12,8 @@ from chaos.checkers import reads
 from chaos.checkers.api_values import money, units
 from chaos.checkers.base import Checker
 from chaos.checkers.connections import PUSH_TIMEOUT_S, Connections
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Pushed
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Pushed
 from node.exchange.contracts.instruments import Instrument
 
 

@@ -10,8 +10,8 @@ import msgspec
 
 from chaos.checkers.base import Checker
 from chaos.checkers.change_oracle import Change, ChangeOracle, difference
-from chaos.evidence import Step
-from chaos.history import AnyRecord, Copied
+from chaos.records.evidence import Step
+from chaos.records.history import AnyRecord, Copied
 
 _decode = msgspec.json.Decoder(list[dict[str, Any]], float_hook=Decimal).decode
 

@@ -6,7 +6,7 @@ from array import array
 from bisect import bisect_left
 from typing import Final
 
-from chaos.history import AnyRecord, Fault, Pushed
+from chaos.records.history import AnyRecord, Fault, Pushed
 
 PUSH_TIMEOUT_S: Final = 5.0  # a push to a connected client counts as lost after this long
 

@@ -1,4 +1,4 @@
-"""Counts the situations in which a guarantee could have broken (`chaos.guarantees`).
+"""Counts the situations in which a guarantee could have broken (`chaos.results.guarantees`).
 
 A count is a claim: if the nodes had had the matching bug, the run would have failed. So each rule below counts only
 what the history and the log prove, and leaves a doubtful situation out.
@@ -14,9 +14,20 @@ from typing import Final
 
 from chaos.checkers.base import Checker
 from chaos.checkers.requests import key_of_command
-from chaos.evidence import Step
-from chaos.history import READER, THE_PROGRAM, AnyRecord, Done, Fault, Invoke, Majority, OutageLimit, Seen, Setup
-from chaos.outages import WRITES
+from chaos.records.evidence import Step
+from chaos.records.history import (
+    READER,
+    THE_PROGRAM,
+    AnyRecord,
+    Done,
+    Fault,
+    Invoke,
+    Majority,
+    OutageLimit,
+    Seen,
+    Setup,
+)
+from chaos.results.outages import WRITES
 from node.exchange.events import RequestRepeated
 
 CLAIM_S: Final = 0.05  # far longer than a running node needs to handle a read

@@ -13,8 +13,8 @@ from typing import Any
 from chaos.checkers.api_values import mismatches, money
 from chaos.checkers.base import Checker
 from chaos.checkers.connections import PUSH_TIMEOUT_S
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Pushed
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Pushed
 from chaos.workload.diff_copy import Copy
 from node.exchange.funds.ledger import Account
 from node.exchange.queries import account_figures

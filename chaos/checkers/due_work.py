@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from chaos.checkers.base import Checker
-from chaos.evidence import Step
+from chaos.records.evidence import Step
 from node.exchange.commands import AdvanceClock
 from node.exchange.trading_day import timers
 

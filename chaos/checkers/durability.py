@@ -13,8 +13,8 @@ from itertools import chain
 from chaos.checkers import reads
 from chaos.checkers.api_values import number
 from chaos.checkers.base import Checker
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Done, Held, Invoke, parts
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Done, Held, Invoke, parts
 from node.exchange.events import OrderAccepted
 from node.exchange.machine import Machine
 from node.exchange.types import FINISHED_ORDERS_MAX, FINISHED_ORDERS_PER_ACCOUNT_MAX

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from chaos.checkers.base import Checker
-from chaos.evidence import Step
-from chaos.history import AnyRecord, Done, Invoke, Required, Restored, acknowledged
+from chaos.records.evidence import Step
+from chaos.records.history import AnyRecord, Done, Invoke, Required, Restored, acknowledged
 from node.exchange import events
 from node.exchange.admin.contests import Status
 from node.exchange.limits.sequenced_keys import DIGITS, MARK, WINDOW

@@ -11,8 +11,8 @@ from math import inf
 
 from chaos.checkers.api_values import money, price
 from chaos.checkers.base import Checker
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Fault, Pushed, Setup
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Fault, Pushed, Setup
 from node.exchange.events import (
     Event,
     ExpiryClosed,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from chaos.checkers.base import Checker
-from chaos.history import (
+from chaos.records.history import (
     AnyRecord,
     Done,
     Greed,

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from chaos.checkers import reads
 from chaos.checkers.base import Checker
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Held, Seen
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Held, Seen
 from node.exchange.events import Event, FillReversed, FundsMoved, OrderAccepted, PositionExpired, TradeExecuted
 from node.exchange.invariants import reserved_margin, violation
 from node.exchange.machine import Machine

@@ -26,8 +26,8 @@ from chaos.checkers.requests import (
     key_of_request,
     wrongly_refused,
 )
-from chaos.evidence import Observation, Step
-from chaos.history import AnyRecord, Done, Invoke, Pushed, is_exchange_result, parts
+from chaos.records.evidence import Observation, Step
+from chaos.records.history import AnyRecord, Done, Invoke, Pushed, is_exchange_result, parts
 from node.exchange.commands import Command
 
 _ONCE = ("order", "money")  # request kinds with an idempotency key

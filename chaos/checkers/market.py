@@ -15,13 +15,13 @@ from chaos.checkers import reads
 from chaos.checkers.api_values import mismatches, money, price
 from chaos.checkers.base import Checker
 from chaos.checkers.connections import Connections
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Held, Pushed
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Held, Pushed
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import BarsCorrected, DaySettled, ExpiryClosed, TradeExecuted
 from node.exchange.machine import Machine
 from node.exchange.types import Direction
-from node.market.tape import ACCOUNT_FILLS_MAX
+from node.views.tape import ACCOUNT_FILLS_MAX
 
 PERIOD_NS: Final = 3 * 10**9  # the K-line period that clients subscribe to
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 
 from chaos.checkers.base import Checker
-from chaos.evidence import Step
-from chaos.history import AnyRecord, Offered, Seen
+from chaos.records.evidence import Step
+from chaos.records.history import AnyRecord, Offered, Seen
 from node.exchange.commands import PlaceOrder
 from node.exchange.events import CommandRejected
 

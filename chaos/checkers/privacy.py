@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from chaos.checkers.base import Checker
-from chaos.history import AnyRecord, Done, Held, Invoke, Pushed
+from chaos.records.history import AnyRecord, Done, Held, Invoke, Pushed
 
 UNAUTHORIZED_ACTIONS: Final = frozenset(("spy", "steal"))
 

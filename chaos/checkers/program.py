@@ -21,7 +21,7 @@ from chaos.checkers import own_records
 from chaos.checkers.base import VIOLATIONS_MAX
 from chaos.checkers.own_records import OwnRecords
 from chaos.checkers.program_facts import Logged, Meeting, ProgramFacts
-from chaos.history import Program, Sent
+from chaos.records.history import Program, Sent
 from node.exchange.rejects import REQUEST_ID_REUSED
 
 TITLES: Final = {

@@ -11,8 +11,8 @@ from decimal import Decimal
 from chaos.checkers.api_values import price
 from chaos.checkers.base import Checker
 from chaos.checkers.own_records import FillName, code_of
-from chaos.evidence import Step
-from chaos.history import Answered, AnyRecord, Connected, Fault, LostCancel, Program, ProgramPhase, Sent
+from chaos.records.evidence import Step
+from chaos.records.history import Answered, AnyRecord, Connected, Fault, LostCancel, Program, ProgramPhase, Sent
 from node.exchange import rejects
 from node.exchange.commands import PlaceOrder
 from node.exchange.events import CommandRejected, Event, OrderAccepted, OrderCancelled, RequestRepeated, TradeExecuted

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from chaos.checkers.api_values import average, mismatches, money, number, price, units
-from chaos.history import Done, Invoke
+from chaos.records.history import Done, Invoke
 from node.exchange import rejects
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import ExpiryClosed, TradeExecuted

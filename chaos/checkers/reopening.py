@@ -14,7 +14,7 @@ from chaos.checkers.base import Checker
 from chaos.checkers.market_prices import MarketPrices
 from chaos.checkers.played_fills import PlayedFills, limits_of, prices_of
 from chaos.checkers.private_fills import quotes_of
-from chaos.evidence import Begin, Step
+from chaos.records.evidence import Begin, Step
 from node.exchange import commands, events
 from node.exchange.commands import PlaySnapshot
 from node.exchange.contracts.instruments import Instrument

@@ -7,8 +7,8 @@ including after restarts, snapshot installs and a restore from a backup. A node 
 from __future__ import annotations
 
 from chaos.checkers.base import Checker
-from chaos.evidence import Step
-from chaos.history import AnyRecord, Done, Restored, Seen
+from chaos.records.evidence import Step
+from chaos.records.history import AnyRecord, Done, Restored, Seen
 
 
 class Replicas(Checker):

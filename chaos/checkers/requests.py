@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import astuple, replace
 
 from chaos.checkers.api_values import average, mismatches, money, number, price, units
-from chaos.history import Invoke
+from chaos.records.history import Invoke
 from node.exchange import commands
 from node.exchange.codec import with_origin
 from node.exchange.commands import Command

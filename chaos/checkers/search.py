@@ -19,7 +19,7 @@ from typing import Final
 from chaos.checkers.api_values import units
 from chaos.checkers.base import Checker
 from chaos.checkers.privacy import UNAUTHORIZED_ACTIONS
-from chaos.history import AnyRecord, Done, Invoke
+from chaos.records.history import AnyRecord, Done, Invoke
 
 OPERATIONS_MAX: Final = 4_000  # per account (20 clients with 200 each); later operations are not checked
 CONFIGURATIONS_MAX: Final = 500_000  # tried before the search gives up

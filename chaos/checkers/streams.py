@@ -15,8 +15,8 @@ from chaos.checkers.api_values import number
 from chaos.checkers.base import Checker
 from chaos.checkers.connections import PUSH_TIMEOUT_S, Connections
 from chaos.checkers.privacy import UNAUTHORIZED_ACTIONS
-from chaos.evidence import Begin, Step
-from chaos.history import AnyRecord, Invoke, Pushed
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import AnyRecord, Invoke, Pushed
 from node.exchange.events import (
     AccountBound,
     AccountClosed,

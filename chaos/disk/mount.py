@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from chaos.disk.behaviour import Behaviour, Evidence
-from chaos.privileges import NEEDS_ROOT, is_privileged
+from chaos.lab.privileges import NEEDS_ROOT, is_privileged
 
 MOUNT_TIMEOUT_S: Final = 30.0
 END_TIMEOUT_S: Final = 30.0

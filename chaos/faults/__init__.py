@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from chaos.harness import Harness
+    from chaos.lab.harness import Harness
 
 
 class NotInjected(Exception):

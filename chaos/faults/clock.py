@@ -1,4 +1,4 @@
-"""A fault that makes a node's wall clock jump (see `chaos.clocks`)."""
+"""A fault that makes a node's wall clock jump (see `chaos.lab.clocks`)."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import Final
 import httpx
 import trio
 
-from chaos.clocks import set_clock
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
+from chaos.lab.clocks import set_clock
+from chaos.lab.harness import Harness
 
 NOTICED_TIMEOUT_S: Final = 20.0
 _RIGHT_S: Final = 30  # tolerance, which allows for a slow response

@@ -10,10 +10,10 @@ import trio
 from chaos.faults import OnOneNode
 from chaos.faults.process import Kill, Pause
 from chaos.faults.tcp import Hold
-from chaos.harness import Harness
-from chaos.traffic import Traffic
-from chaos.watch import last_index, record_status
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import Harness
+from chaos.load.traffic import Traffic
+from chaos.records.watch import last_index, record_status
+from node.host.status.cluster_status import StatusPoller
 
 ANSWER_S: Final = 0.1  # for a request or a response to cross the loopback on a busy machine
 SUCCESSOR_TIMEOUT_S: Final = 15.0  # besides the election timeout; the clients must first give up on the old leader

@@ -16,14 +16,14 @@ from chaos.disk.behaviour import Evidence
 from chaos.disk.mount import MountedDisk
 from chaos.faults import NotInjected, OnOneNode
 from chaos.faults.process import kill_node
-from chaos.harness import Harness
-from node.local.cluster import describe_exit
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import Harness
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import describe_exit
 from storage.record import written_bytes
 
 EVIDENCE_TIMEOUT_S: Final = 20.0  # time for a node to touch its disk; a leader does for every command
 BUSY_DISK_S: Final = 0.4  # sync latency just before a power loss
-FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.process`)
+FATAL: Final = 70  # exit status of a node that cannot continue safely (`node.server.process`)
 EXIT_S: Final = 0.2  # from a fatal error until a node no longer answers
 
 

@@ -9,8 +9,8 @@ from typing import Final
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
-from chaos.node_control import REACHED, Point
+from chaos.lab.harness import Harness
+from chaos.lab.node_control import REACHED, Point
 
 REACH_TIMEOUT_S: Final = 20.0  # the node must be the leader and receive a command within this time
 

@@ -11,7 +11,7 @@ from typing import Final
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
+from chaos.lab.harness import Harness
 
 GROWTH_TIMEOUT_S: Final = 60.0
 _LOOK_S: Final = 0.002

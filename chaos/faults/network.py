@@ -1,4 +1,4 @@
-"""Partitions and packet loss between network namespaces (`chaos.network`)."""
+"""Partitions and packet loss between network namespaces (`chaos.lab.network`)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from itertools import permutations
 import trio
 
 from chaos.faults import NotInjected
-from chaos.harness import Harness
-from chaos.network import Network, Rule
+from chaos.lab.harness import Harness
+from chaos.lab.network import Network, Rule
 
 
 @dataclass(slots=True)

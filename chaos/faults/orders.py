@@ -9,9 +9,9 @@ from typing import Final
 import trio
 
 from chaos.faults import Fault, NotInjected
-from chaos.harness import Harness
-from chaos.history import THE_PROGRAM
+from chaos.lab.harness import Harness
 from chaos.program.tap import Tap
+from chaos.records.history import THE_PROGRAM
 
 REPLY_WAIT_S: Final = 10.0
 

@@ -11,9 +11,9 @@ from typing import Final
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
-from node.local.cluster import describe_exit
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import Harness
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import describe_exit
 
 ANSWER_TIMEOUT_S: Final = 20.0  # time for a restarted node's API server to respond
 STOPPED_TIMEOUT_S: Final = 15.0  # a process stops only after its pending call to a slow FUSE disk

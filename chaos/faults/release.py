@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
-from node.local.cluster import describe_exit
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import Harness
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import describe_exit
 from storage.release import RELEASE
 
 ANSWER_TIMEOUT_S = 60.0  # time for the restarted node's API server to respond

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import trio
 
 from chaos.faults import Fault
-from chaos.harness import Harness
+from chaos.lab.harness import Harness
 
 
 @dataclass(slots=True)

@@ -14,8 +14,8 @@ from typing import Final
 import trio
 
 from chaos.faults import NotInjected
-from chaos.harness import Harness
-from chaos.node_control import REACHED
+from chaos.lab.harness import Harness
+from chaos.lab.node_control import REACHED
 
 REACH_TIMEOUT_S: Final = 20.0  # every node syncs for every command
 

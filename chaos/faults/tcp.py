@@ -1,4 +1,4 @@
-"""TCP faults: delay, jitter, fragmentation, stalls, resets and half-open connections (`chaos.tcp_proxy`)."""
+"""TCP faults: delay, jitter, fragmentation, stalls, resets and half-open connections (`chaos.lab.tcp_proxy`)."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Final
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
-from chaos.network import OUTSIDE
-from chaos.tcp_proxy import Direction, Impairment, TcpProxy
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import Harness
+from chaos.lab.network import OUTSIDE
+from chaos.lab.tcp_proxy import Direction, Impairment, TcpProxy
+from node.host.status.cluster_status import StatusPoller
 
 EVIDENCE_TIMEOUT_S: Final = 10.0  # time for every proxy between running nodes to carry a heartbeat
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 import httpx
 
 from chaos.faults import NotInjected, OnOneNode
-from chaos.harness import Harness
-from node.security.secrets import ADMIN_USERNAME
+from chaos.lab.harness import Harness
+from node.host.security.secrets import ADMIN_USERNAME
 
 ANSWER_S = 20.0
 

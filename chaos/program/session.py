@@ -19,26 +19,26 @@ import trio
 from api.ctp.front.server import Front
 from api.ctp.front.settings import FrontSettings
 from api.ctp.library import launch
-from chaos import directory
 from chaos.checkers import own_records
 from chaos.checkers.program import USUAL_ORDERS_MIN
 from chaos.context import ScenarioContext
 from chaos.faults.orders import DropCancel
-from chaos.harness import Harness
-from chaos.history import History, Program, ProgramPhase
-from chaos.network import OUTSIDE
+from chaos.lab.harness import Harness
+from chaos.lab.network import OUTSIDE
+from chaos.lab.tcp_proxy import LOOPBACK, OWN_SOURCE, TcpProxy
 from chaos.program import process
 from chaos.program.options import ProgramOptions
 from chaos.program.orders import CtpReader, FixReader, HttpReader, Reader
 from chaos.program.tap import Tap
-from chaos.tcp_proxy import LOOPBACK, OWN_SOURCE, TcpProxy
+from chaos.records import directory
+from chaos.records.history import History, Program, ProgramPhase
 from chaos.workload import Size
 from node.cli.trading import fix
-from node.config.loader import ENVIRONMENT
-from node.local import tqsdk_settings
-from node.local.leader_proxy import LocalLeaderProxy
-from node.runtime import entropy
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import ENVIRONMENT
+from node.host.runtime import entropy
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local import tqsdk_settings
+from node.ops.local.leader_proxy import LocalLeaderProxy
 from qaexchange import TrioClient
 
 USER: Final = "trader"

@@ -17,9 +17,9 @@ from typing import Final
 
 import trio
 
-from chaos.history import Answered, Connected, History, LostCancel, Sent
+from chaos.lab.tcp_proxy import CHUNK_BYTES, Direction, abort
 from chaos.program.orders import CANCEL, Reader, WireOrder
-from chaos.tcp_proxy import CHUNK_BYTES, Direction, abort
+from chaos.records.history import Answered, Connected, History, LostCancel, Sent
 
 log = logging.getLogger(__name__)
 

@@ -10,9 +10,9 @@ import trio
 
 from chaos.context import ScenarioContext
 from chaos.faults.process import Kill, KillAll, Pause
-from chaos.history import Copied, History
+from chaos.records.history import Copied, History
 from chaos.scenarios.scenario import Scenario
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
 from qaexchange import ChangePage, TrioClient
 from qaexchange.codec import encode
 

@@ -14,15 +14,15 @@ from typing import Final
 import msgspec
 import trio
 
-from chaos import crowd
-from chaos.capabilities import CapabilityMissing
 from chaos.context import ScenarioContext
 from chaos.faults import NotInjected
 from chaos.faults.process import Kill
+from chaos.lab.capabilities import CapabilityMissing
+from chaos.load import crowd
+from chaos.load.traffic import Stuck
 from chaos.scenarios.overload import FEW_REQUESTS, FUNDS, SETUP_TIMEOUT_S, leader
 from chaos.scenarios.scenario import Scenario
-from chaos.traffic import Stuck
-from node.runtime import entropy
+from node.host.runtime import entropy
 from qaexchange import TrioClient
 
 USERS: Final = 40

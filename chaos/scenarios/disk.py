@@ -8,9 +8,9 @@ import trio
 
 from chaos.context import FOLLOWER, LEADER, PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults.disk import FATAL, BitFlip, FailingSyncs, FullDisk, PowerLoss, SlowSyncs
+from chaos.load.traffic import Stuck
 from chaos.scenarios.scenario import Scenario
-from chaos.traffic import Stuck
-from node.local.cluster import describe_exit
+from node.ops.local.cluster import describe_exit
 
 FREQUENT_SNAPSHOTS: Final = {"raft": {"snapshot_entries": 100}}  # so that a node soon needs more space
 _FUSE: Final = frozenset({"fuse"})

@@ -18,7 +18,7 @@ class FaultKind:
     seconds: float | None  # the default length; None if it has no length
     keys: tuple[str, ...] = ()  # besides `fault`, `at`, `overlap` and `seconds`; all but `node` are required
     groups: tuple[Group, ...] = ()
-    needs: str = "proxy"  # a name in `chaos.capabilities`
+    needs: str = "proxy"  # a name in `chaos.lab.capabilities`
     disables: bool = False  # its nodes do not count towards a majority
     needs_activity: bool = False  # it can be verified only once its nodes write, send or answer something
     hits_leader: bool = False  # always, so it takes no `node`

@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from chaos.capabilities import detect
-from chaos.privileges import NEEDS_ROOT
+from chaos.lab.capabilities import detect
+from chaos.lab.privileges import NEEDS_ROOT
 from chaos.program import session
 from chaos.scenarios.disk import FREQUENT_SNAPSHOTS
 from chaos.scenarios.fault_table import FAULTS
@@ -20,11 +20,11 @@ from chaos.scenarios.sites import LIGHT_LOAD
 from chaos.scenarios.targets import ROLES, CannotStart, Step, check_overlap, written_overlaps
 from chaos.scenarios.toml_file import Wrong, check_ranges, line_of, read
 from chaos.workload import Size
-from node.config import default
-from node.config.loader import config_of, tables_of
-from node.config.schema import RaftConfig
-from node.config.writer import to_toml
-from node.errors import ConfigError
+from node.host.config import default
+from node.host.config.loader import config_of, tables_of
+from node.host.config.schema import RaftConfig
+from node.host.config.writer import to_toml
+from node.host.errors import ConfigError
 
 NODE_COUNTS: Final = (3, 5, 7)
 RANGES: Final = {

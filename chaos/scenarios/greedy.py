@@ -12,15 +12,15 @@ import msgspec
 import trio
 
 from api.backend.fix.streams import USER_SESSIONS_MAX
-from chaos import flood, greedy, greedy_fix
 from chaos.checkers import greedy as judged
 from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import NotInjected
-from chaos.history import Greed, GreedPhase, Served, Taken
+from chaos.load import flood, greedy, greedy_fix
+from chaos.records.history import Greed, GreedPhase, Served, Taken
 from chaos.scenarios.overload import FEW_REQUESTS, FUNDS, leader, register_trader
 from chaos.scenarios.scenario import Scenario
-from node.runtime import entropy
-from node.security.secrets import ADMIN_USERNAME
+from node.host.runtime import entropy
+from node.host.security.secrets import ADMIN_USERNAME
 from qaexchange import ClientError, ConditionalEvent, NewOrder, OrderEvent, TrioClient
 
 GREED_S: Final = 60.0

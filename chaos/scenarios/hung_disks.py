@@ -11,9 +11,9 @@ import trio
 from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults.process import Pause
 from chaos.faults.syncs import HeldSyncs
-from chaos.operator_view import HEALTHY, Expected, must_see
+from chaos.load.traffic import Stuck
+from chaos.scenarios.operator_view import HEALTHY, Expected, must_see
 from chaos.scenarios.scenario import Scenario
-from chaos.traffic import Stuck
 from chaos.workload import Size
 
 SLOW_SYNC_S: Final = 4.0

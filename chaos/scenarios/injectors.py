@@ -19,8 +19,8 @@ from chaos.faults.several import Several
 from chaos.faults.syncs import HeldSyncs
 from chaos.faults.tcp import Cut, Hold, HoldAll, Reset, RoundTrip
 from chaos.faults.transfer import Transfer
+from chaos.load.traffic import Traffic
 from chaos.scenarios.targets import Step
-from chaos.traffic import Traffic
 
 COMMIT_S: Final = 0.1  # the head start of the program's order over the request that shows that it has committed
 

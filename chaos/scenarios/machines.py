@@ -10,7 +10,7 @@ from chaos.context import ScenarioContext
 from chaos.faults import NotInjected
 from chaos.faults.clock import ClockJump
 from chaos.faults.memory import OutOfMemory
-from chaos.node_control import REACHED
+from chaos.lab.node_control import REACHED
 from chaos.scenarios.scenario import Scenario
 
 HOUR_S = 3600

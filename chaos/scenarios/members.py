@@ -20,16 +20,16 @@ from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import NotInjected, OnOneNode
 from chaos.faults.network import Partition
 from chaos.faults.process import Kill
-from chaos.harness import Harness
-from chaos.network import OUTSIDE
+from chaos.lab.harness import Harness
+from chaos.lab.network import OUTSIDE
+from chaos.load.traffic import Stuck
 from chaos.scenarios.scenario import Scenario
-from chaos.traffic import Stuck
-from node.config.loader import load_config
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
-from node.observability.cluster_status import StatusPoller
-from node.security import disk_identity
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import load_config
+from node.host.security import disk_identity
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from qaexchange import ClientError
 
 LOGIN_S: Final = 5.0

@@ -8,16 +8,16 @@ from typing import Final
 
 import trio
 
-from chaos import flood
 from chaos.context import ScenarioContext
 from chaos.faults import NotInjected
 from chaos.faults.process import Kill
-from chaos.flood import FloodResult
-from chaos.history import Offered
+from chaos.load import flood
+from chaos.load.flood import FloodResult
+from chaos.records.history import Offered
 from chaos.scenarios.scenario import Scenario
 from chaos.workload import Size
-from node.observability.cluster_status import NodeView
-from node.runtime import entropy
+from node.host.runtime import entropy
+from node.host.status.cluster_status import NodeView
 from qaexchange import TrioClient
 from qaexchange.codec import encode
 

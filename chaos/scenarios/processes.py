@@ -10,7 +10,7 @@ import trio
 from chaos.context import ScenarioContext
 from chaos.faults.failpoint import EndAt
 from chaos.faults.process import Kill, KillAll, Pause, Stop
-from chaos.node_control import POINTS
+from chaos.lab.node_control import POINTS
 from chaos.scenarios.scenario import Scenario
 
 

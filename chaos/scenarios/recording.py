@@ -10,12 +10,12 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from node.config.loader import ClusterConfig
 from node.exchange.trading_day.calendar import day_number, moment
 from node.exchange.types import MONEY_SCALE
-from node.playback import opening
-from node.playback.packing import Packer
-from node.playback.store import Store
+from node.host.config.loader import ClusterConfig
+from node.prices.playback import opening
+from node.prices.playback.packing import Packer
+from node.prices.playback.store import Store
 from node.recordings.model import Contract, Day, Snapshot
 
 COPPER: Final = Contract("SHFE.cu2403", "cu", 10 * MONEY_SCALE, 5)

@@ -8,7 +8,7 @@ from typing import Any
 
 from chaos.context import ScenarioContext
 from chaos.workload import Size
-from node.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,13 +15,13 @@ import trio
 
 from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import Fault, NotInjected
-from chaos.harness import Harness, NoLeader
-from chaos.history import THE_PROGRAM, Majority, Unchecked
-from chaos.history import Fault as FaultRecord
+from chaos.lab.harness import Harness, NoLeader
+from chaos.load.traffic import Stuck
 from chaos.program.session import NoMoreOrders
+from chaos.records.history import THE_PROGRAM, Majority, Unchecked
+from chaos.records.history import Fault as FaultRecord
 from chaos.scenarios.injectors import fault_of
 from chaos.scenarios.targets import CannotStart, Step, check_overlap, has_majority, with_names, written_overlaps
-from chaos.traffic import Stuck
 
 RETRY_S: Final = 1.0  # after a recovery, so that the next fault does not meet a program's retry
 # The longest that an overlapping fault waits for the previous one's verification, and for a program's order.

@@ -7,10 +7,10 @@ from typing import Final
 from chaos.context import ScenarioContext
 from chaos.faults.process import Kill
 from chaos.faults.tcp import Distance
-from chaos.operator_view import HEALTHY, must_see
+from chaos.load.traffic import Stuck
+from chaos.scenarios.operator_view import HEALTHY, must_see
 from chaos.scenarios.scenario import Scenario
 from chaos.scenarios.snapshots import SHORT_LOGS, fall_behind
-from chaos.traffic import Stuck
 from chaos.workload import Size
 
 ROUND_TRIP_S: Final = 0.15

@@ -13,7 +13,7 @@ import trio
 from chaos.context import ScenarioContext
 from chaos.faults import NotInjected, OnOneNode
 from chaos.faults.process import Kill
-from chaos.harness import Harness
+from chaos.lab.harness import Harness
 from chaos.scenarios.scenario import Scenario
 
 INSTALL_TIMEOUT_S: Final = 30.0

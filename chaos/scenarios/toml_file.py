@@ -9,8 +9,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from node.errors import ConfigError
-from node.runtime.text_files import text_of
+from node.host.errors import ConfigError
+from node.host.runtime.text_files import text_of
 
 BYTES_MAX: Final = 16_384
 

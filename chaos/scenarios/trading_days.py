@@ -18,23 +18,23 @@ import trio
 from chaos.context import ScenarioContext
 from chaos.faults import Fault
 from chaos.faults.process import Kill, KillAll, Pause
-from chaos.harness import READY_TIMEOUT_S
-from chaos.history import Required, Restored
+from chaos.lab.harness import READY_TIMEOUT_S
+from chaos.load.traffic import Stuck
+from chaos.records.history import Required, Restored
 from chaos.scenarios import recording
 from chaos.scenarios.members import operate
 from chaos.scenarios.recording import COPPER, DAYS, MEAL, PTA, SECONDS, TICKS
 from chaos.scenarios.scenario import Scenario
-from chaos.traffic import Stuck
 from chaos.workload import Size
-from node.config.loader import ClusterConfig, load_config, tables_of
-from node.config.writer import to_toml
 from node.exchange.trading_day.calendar import SECOND_NS
 from node.exchange.types import MONEY_SCALE
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.observability.cluster_status import StatusPoller
-from node.playback.schedule import LEAD_NS
+from node.host.config.loader import ClusterConfig, load_config, tables_of
+from node.host.config.writer import to_toml
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster, loopback_nodes
+from node.prices.playback.schedule import LEAD_NS
 from node.recordings.model import Contract
-from node.security.secrets import ADMIN_USERNAME
 from qaexchange import NewOrder, Rejected, TrioClient
 from qaexchange.admin import SettlementPrice
 

@@ -9,7 +9,7 @@ import signal
 from chaos.context import ScenarioContext
 from chaos.faults.process import Kill
 from chaos.faults.release import Outdate, Replace
-from chaos.released import previous
+from chaos.lab.released import previous
 from chaos.scenarios.members import operate, settle_day
 from chaos.scenarios.scenario import Scenario
 from chaos.scenarios.snapshots import SHORT_LOGS, fall_behind

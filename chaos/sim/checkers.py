@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from chaos.sim.machines import SimulatedMachine
-from consensus.cluster_clock import TOLERANCE_NS
 from consensus.log import entry
 from consensus.log.journal import Journal, LogEntry
+from consensus.members.cluster_clock import TOLERANCE_NS
 from consensus.ports import Receipt
 
 if TYPE_CHECKING:

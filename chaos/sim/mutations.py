@@ -17,23 +17,23 @@ from unittest import mock
 
 from chaos.sim.disk import Disk
 from chaos.sim.world import Settings, Verdict, simulate
-from consensus import guards
-from consensus.cluster_clock import ClusterClock
 from consensus.core import Core
-from consensus.elections import Elections
-from consensus.group_commit import Batch
-from consensus.guards import Progress
+from consensus.flow_control.group_commit import Batch
+from consensus.leadership.elections import Elections
+from consensus.leadership.reads import Reads
+from consensus.leadership.slow_leader import SlowLeader
 from consensus.log import entry
 from consensus.log.hard_state import HardState
 from consensus.log.journal import Journal
+from consensus.members.cluster_clock import ClusterClock
 from consensus.network.wire import Frame, Message
-from consensus.peers import Peer
-from consensus.raft import Raft
-from consensus.reads import Reads
-from consensus.slow_leader import SlowLeader
+from consensus.protocol import guards
+from consensus.protocol.guards import Progress
+from consensus.protocol.peers import Peer
+from consensus.protocol.raft import Raft
+from consensus.protocol.sync_barrier import SyncBarrier
+from consensus.protocol.transport import Transport
 from consensus.snapshotting.snapshots import Snapshots
-from consensus.sync_barrier import SyncBarrier
-from consensus.transport import Transport
 from node.exchange import machine
 from node.exchange.commands import RaiseRules
 from node.exchange.events import Event, RulesRaised

@@ -14,7 +14,7 @@ from consensus.config import ReplicaConfig
 from consensus.core import Core
 from consensus.log.recovery import open_node
 from consensus.network import wire
-from consensus.peers import Peer
+from consensus.protocol.peers import Peer
 from consensus.snapshotting.disk_jobs import DiskJob
 from storage.errors import StorageError
 from storage.snapshot_store import Draft, Snapshot

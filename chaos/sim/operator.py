@@ -15,7 +15,7 @@ from chaos.sim.process import Process
 from chaos.sim.timeline import Timeline
 from chaos.sim.tracing import Trace
 from consensus.errors import ConsensusError
-from consensus.membership import Membership
+from consensus.members.membership import Membership
 
 _LOOK_S = 0.05
 _ASK_S = 0.5

@@ -21,7 +21,7 @@ from chaos.sim.process import Process
 from chaos.sim.timeline import Timeline
 from consensus.config import ReplicaConfig
 from consensus.errors import ConsensusError, OutcomeUnknown
-from consensus.group_commit import Outcome
+from consensus.flow_control.group_commit import Outcome
 from consensus.ports import Member, ReplicaStatus
 
 WRITE_TIMEOUT_S: Final = 5.0

@@ -24,7 +24,7 @@ from typing import Any, Final, Literal, Self
 
 import trio
 
-from chaos.history import READER, RUN_ENDED, Held, History, Holding, acknowledged
+from chaos.records.history import READER, RUN_ENDED, Held, History, Holding, acknowledged
 from chaos.workload import plan
 from chaos.workload.diff_socket import DiffSocket, in_diff
 from chaos.workload.driver import PAUSE_S, Driver, Result
@@ -33,7 +33,7 @@ from chaos.workload.plain_http import OneNode, PlainHttp
 from chaos.workload.plain_socket import PlainSocket
 from chaos.workload.plan import Intent, Listed
 from chaos.workload.python_client import ClientRest, ClientSocket, client
-from node.runtime import entropy
+from node.host.runtime import entropy
 from qaexchange import TrioClient
 from qaexchange.websocket.packing import RECORDS_MIN
 

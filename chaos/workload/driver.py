@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from chaos.history import Level, has_idempotency_key
+from chaos.records.history import Level, has_idempotency_key
 
 Result = dict[str, Any]  # the fields of `history.Done` except `op` and `at_s`
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import trio
 
-from chaos.history import History, Level, Pushed
+from chaos.records.history import History, Level, Pushed
 from chaos.workload.driver import Result
 from chaos.workload.fix_initiator import Field, Initiator, Received, now
 

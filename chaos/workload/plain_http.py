@@ -10,7 +10,7 @@ from typing import Any, Final
 import httpx
 import trio
 
-from chaos.history import Level
+from chaos.records.history import Level
 from chaos.workload.driver import (
     ATTEMPT_S,
     PAUSE_S,

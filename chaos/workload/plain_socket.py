@@ -11,7 +11,7 @@ from typing import Any, Final
 import trio
 import trio_websocket
 
-from chaos.history import History, Level, Pushed
+from chaos.records.history import History, Level, Pushed
 from chaos.workload.driver import (
     PAUSE_S,
     READS,

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
-from chaos.history import Level
+from chaos.records.history import Level
 
 TICKS_BEHIND: Final = 6  # maximum ticks from the opening price on the passive side
 TICKS_BEYOND: Final = 2  # maximum ticks on the aggressive side, so that some orders match

@@ -9,7 +9,7 @@ from typing import Any
 
 import trio
 
-from chaos.history import History, Level, Pushed
+from chaos.records.history import History, Level, Pushed
 from chaos.workload.driver import ATTEMPT_S, PAUSE_S, READS, Result, batch_result
 from qaexchange import (
     ClientError,

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 import trio
 
 from consensus.errors import Fatal
-from consensus.latency import WAITS_S, Histogram, Latency
+from consensus.monitoring.latency import WAITS_S, Histogram, Latency
 from storage.errors import StorageError
 from storage.wal import SyncJob
 

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Final
 
-from consensus import membership
 from consensus.log import entry, hard_state
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from storage.errors import LaterFormat
 
 IDENTITY, ENTRY, TRUNCATE_FROM, DROP_PREFIX, HARD_STATE, COMMIT, BASE, RESET = range(1, 9)

@@ -26,6 +26,7 @@ from dataclasses import dataclass, replace
 import trio
 
 from consensus.config import ReplicaConfig
+from consensus.loop.ticks import next_tick
 from consensus.network import protocols, wire
 from consensus.network.addresses import DnsCache, check_secured, new_socket
 from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots, readiness
@@ -34,10 +35,9 @@ from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.network.system import input_check
 from consensus.network.tls import Identity, LinkSecurity
 from consensus.network.wire import Hello, MalformedFrame, UnknownKind
-from consensus.peers import Peer
 from consensus.ports import Member
-from consensus.ticks import next_tick
-from consensus.transport import Transport
+from consensus.protocol.peers import Peer
+from consensus.protocol.transport import Transport
 
 log = logging.getLogger(__name__)
 

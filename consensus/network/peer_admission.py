@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Literal, TypeVar
 
-from consensus.membership import TEXT_BYTES_MAX, Membership, is_disk, mark, short, validate_member
+from consensus.members.membership import TEXT_BYTES_MAX, Membership, is_disk, mark, short, validate_member
 from consensus.network import protocols
 from consensus.ports import Member
 from storage.added_fields import added_field, known_fields, serialized_fields

@@ -18,9 +18,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from consensus.log import entry
+from consensus.monitoring.round_trips import REPORT_BYTES_MAX, Report
 from consensus.network import peer_admission, protocols
 from consensus.network.peer_admission import PeerInfo, PeerRejection
-from consensus.round_trips import REPORT_BYTES_MAX, Report
 from storage.release import RELEASE
 
 FRAME_BYTES_MAX = 2 * 1024 * 1024

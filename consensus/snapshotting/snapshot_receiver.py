@@ -16,9 +16,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from consensus import membership
 from consensus.config import ReplicaConfig
 from consensus.log.journal import Journal
+from consensus.members import membership
 from consensus.network.wire import MalformedFrame, Message
 from consensus.ports import Install
 from consensus.snapshotting.disk_jobs import DiskJobs
@@ -27,7 +27,7 @@ from storage.errors import StorageError
 from storage.snapshot_store import DamagedSnapshot, Header, Incoming, Snapshot, SnapshotStore, decode_header
 
 if TYPE_CHECKING:
-    from consensus.peers import Peer
+    from consensus.protocol.peers import Peer
 
 log = logging.getLogger(__name__)
 

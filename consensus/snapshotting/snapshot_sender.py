@@ -30,7 +30,7 @@ from storage.errors import StorageError
 from storage.snapshot_store import Reader, Snapshot, SnapshotStore, encode_header
 
 if TYPE_CHECKING:
-    from consensus.peers import Peer
+    from consensus.protocol.peers import Peer
 
 log = logging.getLogger(__name__)
 

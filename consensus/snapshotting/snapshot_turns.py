@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from consensus.lease import NEVER
-from consensus.transport import Transport
+from consensus.leadership.lease import NEVER
+from consensus.protocol.transport import Transport
 
 SMALL_BYTES: Final = 4 * 1024 * 1024  # a smaller snapshot is written so quickly that it need not wait for peers
 POLL_S: Final = 0.1  # polling interval of a node that is waiting to write its snapshot

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import logging
 
-from consensus import membership
 from consensus.config import ReplicaConfig
 from consensus.errors import Fatal
 from consensus.log.journal import Base, Journal
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from storage.errors import LaterFormat, UnknownFormat
 from storage.snapshot_store import Header, Snapshot
 

@@ -32,7 +32,7 @@ from node.exchange.contracts.instruments import Instrument, price_limits
 from node.exchange.execution.orders import Order
 from node.exchange.trading_day.calendar import day_number, is_weekday, moment
 from node.exchange.types import MONEY_SCALE
-from node.playback.disguise import LIMIT_PERCENT_MIN
+from node.prices.playback.disguise import LIMIT_PERCENT_MIN
 from node.recordings.model import DAILY
 from qaexchange.strategy.host import NEVER, BarValues, Request, Watch
 from qaexchange.strategy.records import SECOND_NS, Bar, DayPrices, Tick

@@ -12,7 +12,7 @@ from typing import Any, BinaryIO, Final, NamedTuple
 
 import msgspec
 
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from node.recordings.model import Bar, Contract
 
 FILE: Final = "bars"

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from api import private_cache
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from qaexchange.user_folders import user_folder
 from storage import system
 
@@ -24,7 +24,9 @@ BYTES_MAX: Final = 4 * 2**30  # above this, the least recently used markets are 
 SCRATCH_SECONDS_MAX: Final = 86_400  # an older scratch folder is left from a conversion that was killed
 _SCRATCH: Final = "tmp"  # the prefix of those folders
 # The packages that convert
-_SOURCES: Final = "api/tables node/backtest node/exchange node/generator node/playback node/recordings node/terms"
+_SOURCES: Final = (
+    "api/tables node/backtest node/exchange node/prices/generator node/prices/playback node/recordings node/terms"
+)
 
 
 def root() -> Path:

@@ -34,8 +34,8 @@ from node.exchange.funds import liquidation, risk_monitor
 from node.exchange.markets import pauses, snapshot_orders
 from node.exchange.trading_day import sessions, timers
 from node.exchange.types import MONEY_SCALE
-from node.playback import schedule
-from node.playback.files import Moment
+from node.prices.playback import schedule
+from node.prices.playback.files import Moment
 from node.recordings.reader import without_gc
 from node.terms.listings import date_of
 from qaexchange.strategy.base import Strategy

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from node.errors import OperatorError
 from node.exchange.codec import encode_command
 from node.exchange.commands import Command, Deposit, OpenAccount, RaiseRules, RegisterUser
 from node.exchange.events import CommandRejected, Event
 from node.exchange.funds.ledger import Account
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
-from node.messages.render import english
+from node.host.errors import OperatorError
+from node.views.messages.render import english
 
 
 class LocalExchange:

@@ -7,13 +7,13 @@ from decimal import Decimal
 from itertools import islice
 from typing import Final
 
-from node.errors import OperatorError
 from node.exchange.trading_day.calendar import Calendar, day_number, day_of, is_weekday, moment
 from node.exchange.types import MONEY_SCALE
-from node.generator import fit, history
-from node.generator.families import Family
-from node.generator.profile import DAY_MINUTES, STEP_NS, typical
-from node.playback.contracts import Configured
+from node.host.errors import OperatorError
+from node.prices.generator import fit, history
+from node.prices.generator.families import Family
+from node.prices.generator.profile import DAY_MINUTES, STEP_NS, typical
+from node.prices.playback.contracts import Configured
 from node.recordings import contracts
 from node.recordings.contracts import Symbol
 from node.recordings.model import LEVELS_MAX, Bar, Day, Snapshot

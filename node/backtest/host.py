@@ -32,7 +32,7 @@ from node.exchange.events import Event, TradeExecuted
 from node.exchange.funds.ledger import Account
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import MONEY_SCALE
-from node.market.tape import expiry_trade
+from node.views.tape import expiry_trade
 from qaexchange.codec import encode
 from qaexchange.requests import NewOrder
 from qaexchange.strategy.base import Strategy

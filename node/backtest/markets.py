@@ -18,14 +18,14 @@ from node.backtest import bar_store, cache
 from node.backtest.bar_writer import BarWriter
 from node.backtest.generated import Generated
 from node.backtest.tape import Columns, Tape, columns_of
-from node.config import default
-from node.config.loader import find_config, load_config
-from node.errors import OperatorError
 from node.exchange.commands import ListInstrument, ListMedianInstrument, PlaySnapshot, SetSchedule
-from node.playback import files
-from node.playback.contracts import Configured, schedule_of, terms_of
-from node.playback.files import Manifest, Moment
-from node.playback.packing import Packer
+from node.host.config import default
+from node.host.config.loader import find_config, load_config
+from node.host.errors import OperatorError
+from node.prices.playback import files
+from node.prices.playback.contracts import Configured, schedule_of, terms_of
+from node.prices.playback.files import Manifest, Moment
+from node.prices.playback.packing import Packer
 from node.recordings import contracts, frames
 from node.recordings import files as source_files
 from node.recordings.bar_days import TRADING_TIME

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from node.backtest.markets import LAST_DAY, Market
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from node.terms.listings import date_of
 
 

@@ -19,8 +19,8 @@ from node.backtest.doubts import doubts, series_warnings, weekly_contracts
 from node.backtest.engine import Engine
 from node.backtest.host import BacktestHost
 from node.backtest.markets import Market
-from node.errors import OperatorError
 from node.exchange.types import MONEY_SCALE
+from node.host.errors import OperatorError
 from qaexchange.strategy.host import NEVER, Roll
 from qaexchange.strategy.records import Fill, is_expiry
 

@@ -29,7 +29,7 @@ from node.backtest.costs import Costs
 from node.backtest.markets import Market, Progress
 from node.backtest.running import CASH, Setup, fresh, market_of
 from node.backtest.statistics import Statistics
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from qaexchange.strategy import StrategyError, loading
 
 COMBINATIONS_MAX: Final = 10_000

@@ -13,7 +13,7 @@ import zstandard
 
 from node.exchange.commands import PlaySnapshot
 from node.exchange.types import MONEY_SCALE
-from node.playback.files import Moment
+from node.prices.playback.files import Moment
 
 if TYPE_CHECKING:
     Ints = array[int]

@@ -7,7 +7,7 @@ import os
 import signal
 import threading
 
-from node.native import loader
+from node.host.native import loader
 
 
 def prepare() -> None:

@@ -23,7 +23,7 @@ from typing import Final
 import msgspec
 
 from consensus.log.log_records import ENTRY, LogEntryRecord, decode_entry, encode_entry
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from storage import record, snapshot_store
 from storage.errors import StorageError
 from storage.release import RELEASE

@@ -21,7 +21,7 @@ from urllib3.exceptions import HTTPError
 from node.backup.archive import BackupError
 from node.backup.s3_client import TRIES, Addressing, create_client
 from node.backup.s3_keys import Keys
-from node.errors import SecretsError
+from node.host.errors import SecretsError
 
 PART_BYTES: Final = 32 * 1024 * 1024  # held in memory while sent; S3 allows 10,000 parts, of equal size
 PARTS_MAX: Final = 10_000

@@ -12,12 +12,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from node import mail
 from node.backup.stores import S3
-from node.config.loader import AUTHORITY, TLS_DIR, ClusterConfig
-from node.errors import SecretsError
 from node.exchange.machine import Machine
-from node.security import certificates, private_files, sealing, secrets
+from node.host import mail
+from node.host.config.loader import AUTHORITY, TLS_DIR, ClusterConfig
+from node.host.errors import SecretsError
+from node.host.security import certificates, private_files, sealing, secrets
 
 S3_KEYS: Final = "s3.json"
 NAMES: Final = (sealing.NAME, S3_KEYS, mail.NAME)

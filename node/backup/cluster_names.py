@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from node.runtime import entropy
+from node.host.runtime import entropy
 
 ID_MAX: Final = 32
 SUFFIX_BYTES: Final = 3  # random suffix of the new cluster id, so that two restores get different ids

@@ -37,11 +37,11 @@ from node.backup.archive import BackupError
 from node.backup.checkpoints import Checkpoint
 from node.backup.identity import UNIDENTIFIED, Exchange, exchange_of, renewal
 from node.backup.shipped_log import ShippedLog, open_shipped_log
-from node.config.loader import ClusterConfig
-from node.errors import SecretsError
 from node.exchange.codec import encode_command
 from node.exchange.machine import Machine
-from node.runtime.logs import fields
+from node.host.config.loader import ClusterConfig
+from node.host.errors import SecretsError
+from node.host.runtime.logs import fields
 from qaexchange.bodies.admin.cluster import HashAt, ScheduledBackups
 
 log = logging.getLogger(__name__)

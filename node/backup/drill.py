@@ -20,8 +20,8 @@ from node.backup.point_in_time import ContinuedBackup, Target, one_history
 from node.backup.rebuild import rebuild
 from node.backup.sources import open_source
 from node.backup.stores import Store, StoredBackup, backups_in, fetch
-from node.config.loader import ClusterConfig
-from node.observability.cluster_status import NodeView
+from node.host.config.loader import ClusterConfig
+from node.host.status.cluster_status import NodeView
 
 FILE: Final = "backup.tar"
 PollNodes = Callable[[], Sequence[NodeView]]  # returns the status of each running node

@@ -21,15 +21,15 @@ from consensus.log.log_records import LogEntryRecord, decode_entry
 from node.backup.archive import LOG, SNAPSHOTS, BackupError
 from node.backup.rebuild import Rebuilt
 from node.backup.sources import Source, open_source
-from node.config.loader import ClusterConfig
 from node.exchange.codec import decode_command
 from node.exchange.commands import RenewIdentity
 from node.exchange.levels.rules import LaterRelease
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot_frames
-from node.market.exchange_identity import identity_from
-from node.runtime import entropy
-from node.snapshots import views
+from node.history.snapshots import views
+from node.host.config.loader import ClusterConfig
+from node.host.runtime import entropy
+from node.views.exchange_identity import identity_from
 from storage import record, snapshot_store
 from storage.errors import StorageError
 

@@ -14,8 +14,8 @@ from node.backup.log_archive import Segment
 from node.backup.owners import Owners
 from node.backup.sources import NodeSource, Source, open_source
 from node.backup.stores import StoredBackup, backups_in, open_store
-from node.config.loader import ClusterConfig
-from node.errors import SecretsError
+from node.host.config.loader import ClusterConfig
+from node.host.errors import SecretsError
 
 
 @dataclass(slots=True)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from node.backup.archive import BackupError
 from node.backup.rebuild import Rebuilt
-from node.observability.cluster_status import NodeView
+from node.host.status.cluster_status import NodeView
 
 
 class LiveComparison:

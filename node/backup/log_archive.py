@@ -20,7 +20,7 @@ from msgspec import structs
 from consensus.log.log_records import LogEntryRecord
 from node.backup.archive import FORMAT, FORMAT_FILE, BackupError, FormatFile, Manifest, Packer
 from node.backup.stores import EXCHANGE_PATTERN, S3, Store, StoredBackup, directory_of, open_store
-from node.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig
 from storage.release import RELEASE
 
 DIRECTORY: Final = "log"

@@ -31,9 +31,9 @@ from node.backup.log_archive import Segment
 from node.backup.shipped_log import ShippedLog, open_shipped_log
 from node.backup.shipping_lag import ShippingLag
 from node.backup.store_watch import StoreWatch
-from node.config.loader import ClusterConfig
-from node.errors import SecretsError
-from node.runtime.logs import fields
+from node.host.config.loader import ClusterConfig
+from node.host.errors import SecretsError
+from node.host.runtime.logs import fields
 
 log = logging.getLogger(__name__)
 

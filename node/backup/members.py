@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from consensus import membership
 from consensus.log import entry
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from node.backup.archive import BackupError
 from node.backup.sources import Source
 from storage.errors import StorageError

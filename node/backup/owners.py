@@ -13,7 +13,7 @@ from node.backup.archive import BackupError
 from node.backup.cluster_names import may_descend
 from node.backup.identity import UNIDENTIFIED, local_exchange, read_exchange
 from node.backup.stores import Store, StoredBackup, backups_in, clusters_in, open_store
-from node.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig
 
 RETRY_S: Final = 600.0  # after a backup could not be downloaded
 

@@ -20,7 +20,7 @@ from node.backup.owners import Choice, choose
 from node.backup.rebuild import Diverged, rebuild
 from node.backup.sources import BackupSource, Source
 from node.backup.stores import fetch
-from node.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig
 from storage import times
 from storage.errors import StorageError
 

@@ -20,11 +20,11 @@ from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot as machine_snapshot
 from node.exchange.snapshots.snapshot_frames import SnapshotError
 from node.history.rows import Recorder
-from node.market.candles import Candles
-from node.market.quote_types import Quote
-from node.market.quotes import Quotes
-from node.market.tape import Tape
-from node.snapshots import views as snapshots_views
+from node.history.snapshots import views as snapshots_views
+from node.views.candles import Candles
+from node.views.quote_types import Quote
+from node.views.quotes import Quotes
+from node.views.tape import Tape
 from storage.engine.lsm import Lsm
 from storage.errors import StorageError
 from storage.snapshot_store import Snapshot

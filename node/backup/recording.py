@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.backup.archive import BackupError
-from node.config.loader import ClusterConfig
 from node.exchange.markets.playback_state import Playback
-from node.playback import files, opening
-from node.playback.store import DIRECTORY, Store
+from node.host.config.loader import ClusterConfig
+from node.prices.playback import files, opening
+from node.prices.playback.store import DIRECTORY, Store
 
 
 def carry(playback: Playback, node_dirs: Sequence[Path], config: ClusterConfig) -> str:

@@ -25,17 +25,17 @@ from node.backup.id_jump import IdJump, skip_ids
 from node.backup.later_access import AccessReport, revoke_later_losses
 from node.backup.later_data import LaterData
 from node.backup.rebuild import rebuild
+from node.backup.rescue import blocklist
 from node.backup.revocations import ensure_administrator
 from node.backup.sources import Source
 from node.backup.stores import S3
 from node.backup.tables import copy_to_nodes, gaps, open_tables, truncate_history
-from node.config.loader import SECRETS_DIR, ClusterConfig, load_config, tables_of
-from node.config.writer import to_toml
-from node.rescue import blocklist
-from node.runtime import entropy
-from node.runtime.clock import SystemClock
-from node.security import certificates, disk_identity, private_files, secrets
-from node.security.secrets import ADMIN_USERNAME, Administrator
+from node.host.config.loader import SECRETS_DIR, ClusterConfig, load_config, tables_of
+from node.host.config.writer import to_toml
+from node.host.runtime import entropy
+from node.host.runtime.clock import SystemClock
+from node.host.security import certificates, disk_identity, private_files, secrets
+from node.host.security.secrets import ADMIN_USERNAME, Administrator
 from node.terms.products import shipped
 from storage import system
 from storage.errors import StorageError

@@ -21,7 +21,7 @@ from node.exchange.identity import restored_freezes
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.machine import Machine
 from node.exchange.types import Role, UserStatus
-from node.security.secrets import ADMIN_USERNAME, new_password
+from node.host.security.secrets import ADMIN_USERNAME, new_password
 
 FROZEN_REASON: Final = "frozen or deleted after the point to which the exchange was restored"
 _ADMIN: Final = int(Role.ADMIN)

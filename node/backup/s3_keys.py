@@ -12,9 +12,9 @@ import msgspec
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.session import Session
 
-from node.errors import SecretsError
-from node.runtime.text_files import text_of
-from node.security import private_files
+from node.host.errors import SecretsError
+from node.host.runtime.text_files import text_of
+from node.host.security import private_files
 
 KEYS_FILE: Final = "s3.json"  # in the secrets directory
 _VARIABLES: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")

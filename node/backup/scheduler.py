@@ -54,11 +54,11 @@ from node.backup.stores import (
     orphaned_markers,
 )
 from node.backup.stream import BackupFailed
-from node.config.loader import ClusterConfig, load_config
-from node.config.schema import BackupConfig
-from node.errors import ConfigError, SecretsError
-from node.runtime import lazy_import
-from node.runtime.logs import fields
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.config.schema import BackupConfig
+from node.host.errors import ConfigError, SecretsError
+from node.host.runtime import lazy_import
+from node.host.runtime.logs import fields
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from storage.engine.manifest import Missing
 from storage.errors import StorageError

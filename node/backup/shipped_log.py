@@ -21,8 +21,8 @@ from node.backup.identity import Exchange
 from node.backup.log_archive import Segment
 from node.backup.owners import Owners
 from node.backup.stores import S3, StoredBackup, device_of, open_store, parse_backups
-from node.config.loader import ClusterConfig
-from node.runtime import lazy_import
+from node.host.config.loader import ClusterConfig
+from node.host.runtime import lazy_import
 
 LAG_NS_MAX: Final = 3_600 * 10**9  # how far the state in a backup may lag behind the time in its name
 

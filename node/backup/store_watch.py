@@ -14,7 +14,7 @@ import math
 from typing import Final
 
 from node.backup.stores import fingerprint
-from node.config.schema import BackupConfig
+from node.host.config.schema import BackupConfig
 
 GAP_PAUSE_S: Final = 600.0  # between the backups for a first and a second gap
 VANISHED: Final = (

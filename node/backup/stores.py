@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
 from node.backup.archive import CHUNK_BYTES, BackupError, SealCheck
-from node.config.loader import ClusterConfig
-from node.config.schema import BackupConfig
+from node.host.config.loader import ClusterConfig
+from node.host.config.schema import BackupConfig
 from storage import system
 from storage.files import sync_directory
 

@@ -5,7 +5,7 @@ Commands that call a running exchange are built with `subcommands`, authenticate
 `output`.
 
 Exit status: 0 on success, 1 on failure or a failed check, 2 for an invalid configuration or command line. Expected
-errors (`node.errors`) are printed as one line on stderr.
+errors (`node.host.errors`) are printed as one line on stderr.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from node.errors import OperatorError
-from node.native import loader as native_loader
-from node.runtime.plain_text import make_streams_tolerant, plain
+from node.host.errors import OperatorError
+from node.host.native import loader as native_loader
+from node.host.runtime.plain_text import make_streams_tolerant, plain
 
 LINUX_ONLY: Final = frozenset(("chaos", "compile", "doctor", "reject-command", "service"))  # except `chaos inject`
 # These only call a running exchange, so loading the compiled state machine would waste a tenth of their time.
@@ -82,7 +82,7 @@ def _only_replays(words: Sequence[str]) -> bool:
 
 
 def _repeat_if_compiled_code_failed(error: BaseException) -> None:
-    from node.native import fallback
+    from node.host.native import fallback
 
     if failure := fallback.describe(error, fatal=True):
         print(f"qaexchange: {fallback.RESTARTING}: {failure}", file=sys.stderr)  # noqa: T201

@@ -7,10 +7,10 @@ from typing import Any, Final
 import httpx
 import trio
 
-from node.config.loader import ClusterConfig
-from node.errors import OperatorError
-from node.observability.cluster_status import NodeView, Overview, StatusPoller, explain
-from node.security import client_tls
+from node.host.config.loader import ClusterConfig
+from node.host.errors import OperatorError
+from node.host.security import client_tls
+from node.host.status.cluster_status import NodeView, Overview, StatusPoller, explain
 
 TIMEOUT_S: Final = 10.0
 

@@ -27,11 +27,11 @@ import typer
 
 from node.cli.cluster import RequestFailed, fetch_overview
 from node.cli.saved_logins import state_dir
-from node.config.loader import ClusterConfig, find_config, load_config
-from node.config.schema import ADMIN_USERNAME
-from node.errors import ConfigError, SecretsError
-from node.observability.cluster_status import explain
-from node.security import client_tls, private_files
+from node.host.config.loader import ClusterConfig, find_config, load_config
+from node.host.config.schema import ADMIN_USERNAME
+from node.host.errors import ConfigError, SecretsError
+from node.host.security import client_tls, private_files
+from node.host.status.cluster_status import explain
 from qaexchange import (
     ClientError,
     ProtocolError,

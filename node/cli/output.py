@@ -10,8 +10,8 @@ from typing import Any, Final
 import msgspec
 from rich.text import Text
 
-from node.console.screen import console, print_json, say
-from node.console.tables import Columns, Sheet
+from node.host.terminal.screen import console, print_json, say
+from node.host.terminal.tables import Columns, Sheet
 from qaexchange import ClientError, Receipt
 from qaexchange.codec import encode
 from qaexchange.models import Page, QueryResult

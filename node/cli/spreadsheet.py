@@ -11,7 +11,7 @@ from pathlib import Path
 from api.tables import encodings
 from api.tables.problems import Unreadable
 from api.tables.reader import BYTES_MAX, HEADER_WITHIN, ROWS_MAX, Column, Row, Table, read_table
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from storage.formulas import escape_formulas
 
 __all__ = ["BYTES_MAX", "ROWS_MAX", "TITLES_WITHIN", "Row", "Table", "TableError", "as_text", "read", "read_file"]

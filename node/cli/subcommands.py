@@ -28,7 +28,7 @@ from node.cli.credentials import connected
 from node.cli.numbers import decimal
 from node.cli.options import AsOption, ConfigOption
 from node.cli.output import Rows, format_value, show
-from node.console.screen import console
+from node.host.terminal.screen import console
 from qaexchange import ClientError, Receipt, SyncClient
 from qaexchange.calls import Period
 

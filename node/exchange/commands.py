@@ -1105,7 +1105,7 @@ class FinalizeContest(Command, frozen=True, tag=172):
 
 
 # A bar that holds a busted trade: its period in seconds and its start, then the volume, open, high, low and close of
-# its other trades so far. Period and start are 0 for auction trades that wait for their bar (`node.market.candles`).
+# its other trades so far. Period and start are 0 for auction trades that wait for their bar (`node.views.candles`).
 BarWithout = tuple[int, int, int, int, int, int, int]
 
 

@@ -25,7 +25,7 @@ class Refused(Exception):
 
     @property
     def detail(self) -> str:
-        """The rejection's message, encoded as a code and values. `node.messages.render` turns it into a sentence."""
+        """The rejection's message, encoded as a code and values. `node.views.messages` turns it into a sentence."""
         message = self.message
         return str(message.values["text"]) if message.code == "plain_text" else encode(message)
 

@@ -20,7 +20,7 @@ import trio
 from api.ports import QueryRefused
 from node.history.query_pool import QueryDamageError, QueryPool
 from node.history.store import History
-from node.runtime.logs import fields
+from node.host.runtime.logs import fields
 from storage.archive import Day
 from storage.errors import DamagedHistory, TooManyViews, ViewExpired, WriteFailed
 from storage.history import BY_NAME, TABLES

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from api.context import ApiContext
 from api.queries.history_pages import rows_of, run_series
-from node.market.candles import Candles
+from node.views.candles import Candles
 
 
 async def first_bar_ns(context: ApiContext, candles: Candles, instrument_id: str) -> int | None:

@@ -13,7 +13,7 @@ from node.exchange.commands import ImportBars, ImportedTick, ImportTicks
 from node.exchange.events import BarsImported, TicksImported
 from node.exchange.markets.history_import import INT64_MAX, PERIODS, WINDOW_NS
 from node.exchange.trading_day.calendar import SECOND_NS, day_number, moment
-from node.market.candles import DAY
+from node.views.candles import DAY
 from storage.history import BOOKS, KLINES, QUOTES, TRADES
 from storage.schema import Table
 

@@ -16,8 +16,8 @@ from node.exchange.events import Event
 from node.exchange.machine import Machine
 from node.history.row_writer import Stored
 from node.history.rows import Recorder
-from node.market.candles import Candles
-from node.market.quote_types import Quote
+from node.views.candles import Candles
+from node.views.quote_types import Quote
 
 CATCH_UP_S: Final = 0.002
 

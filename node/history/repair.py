@@ -19,13 +19,13 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import trio
 
+from consensus.loop.ticks import next_tick
 from consensus.ports import Member
-from consensus.ticks import next_tick
 from node.history import repair_source
 from node.history.repair_source import RepairResponse
 from node.history.store import History, delete_quarantined
-from node.runtime import lazy_import
-from node.runtime.logs import fields
+from node.host.runtime import lazy_import
+from node.host.runtime.logs import fields
 from storage.archive import Day, digest_of
 from storage.engine.manifest import Missing
 from storage.errors import DamagedHistory, WriteFailed

@@ -3,7 +3,7 @@
 Orders and trades are written as the records of row blocks (`storage.row_blocks`), field by field as each table's layout
 in `storage.history` lists them. Below rules level 7 the blocks are expanded, and stored as whole rows.
 
-This module is compiled (`node.native`). `node.history.rows` builds the rows of all other events.
+This module is compiled (`node.host.native`). `node.history.rows` builds the rows of all other events.
 """
 
 from __future__ import annotations
@@ -175,7 +175,7 @@ class TradeTotals:
         return turnover
 
     def values(self) -> object:
-        """Return the totals as a `node.market.candles.Totals` tuple."""
+        """Return the totals as a `node.views.candles.Totals` tuple."""
         return self.open, self.high, self.low, self.close, self.volume, self.turnover, self.count, self.open_interest
 
 
@@ -183,7 +183,7 @@ class RowWriter:
     """Builds the history rows of the current log entry, grouped by storage key prefix. It also remembers the
     terms of each live order, because later rows about that order repeat them.
 
-    `bars` is a `node.market.bars.Bars`. The other arguments are the `rows.Prefixes` of three tables.
+    `bars` is a `node.views.bars.Bars`. The other arguments are the `rows.Prefixes` of three tables.
     """
 
     def __init__(self, bars: Any, orders: Any, fills: Any, trades: Any) -> None:

@@ -1,8 +1,8 @@
 """Converts each applied Raft log entry to rows of the history tables (orders, trades, bars and so on).
 
-Rows depend only on the log: the entry's commands and events, its effect on the order books (`node.market.quotes`,
+Rows depend only on the log: the entry's commands and events, its effect on the order books (`node.views.quotes`,
 captured when it was applied), and a little state derived from earlier events, namely the live orders and the inputs of
-the bars (`node.market.bars`). The recorder never reads the state machine, which may be far ahead or in another process.
+the bars (`node.views.bars`). The recorder never reads the state machine, which may be far ahead or in another process.
 Every node therefore has identical rows, and replaying the log reproduces them.
 
 `node.history.row_writer` builds the rows of orders, trades and quotes, and collects all rows of an entry.
@@ -26,10 +26,10 @@ from node.exchange.types import MARKET_ACCOUNT
 from node.history import imported_rows
 from node.history.registry_rows import RegistryRows
 from node.history.row_writer import Live, RowWriter, Stored, clamp_int64
-from node.market.bars import Bars, Market
-from node.market.candles import Bar, Candles
-from node.market.quote_types import Quote
-from node.messages.render import audited, english
+from node.views.bars import Bars, Market
+from node.views.candles import Bar, Candles
+from node.views.messages.render import audited, english
+from node.views.quote_types import Quote
 from storage import history, keys
 from storage.history import (
     ANNOUNCEMENTS,

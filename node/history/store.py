@@ -36,8 +36,8 @@ from node.exchange.events import Event
 from node.exchange.machine import Machine
 from node.history.change_tail import ChangeTail
 from node.history.pipeline import RowBuilder
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import system
 from storage.archive import INVENTORY, Archive
 from storage.engine.lsm import Lsm

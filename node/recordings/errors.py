@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 
 QUOTED_MAX = 40  # characters of a cell that an error shows
 

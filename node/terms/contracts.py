@@ -16,7 +16,7 @@ from node.terms.schedules import OrderFee
 
 
 class ContractsConfig(TermsConfig, frozen=True, kw_only=True):
-    """A `[[contracts]]` table: a product whose contract months are listed automatically (`node.tasks.market.rollover`).
+    """A `[[contracts]]` table: a product whose contract months are listed automatically.
 
     `pre_settlement` is the reference price of the first months. Later ones start from an earlier month's price.
     """

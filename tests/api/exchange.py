@@ -23,20 +23,19 @@ import trio
 from api.backend.publishing.hub import Hub
 from api.context import ApiContext, BackupSources, HistorySources, MarketSources, Monitoring, Policy, Process, Security
 from api.http.tls import Handshakes, Pem
+from api.identity.mail import Mailer
 from api.identity.seals import Seals
 from api.identity.tokens import TokenKeys, Tokens
-from api.mail import Mailer
 from api.ports import Unmonitored
 from api.queries.risk_warnings import RiskWarnings
 from api.server import serve_api
 from api.settings import ApiSettings, FundingSettings, MailSettings
 from api.sockets.cork import CORK
 from consensus.errors import NoQuorum, NotLeader
-from consensus.overload import AdmissionController
+from consensus.flow_control.overload import AdmissionController
 from consensus.ports import Member
 from consensus.replica import Replica, ReplicaConfig
 from node.backup.stream import Backups, Identity
-from node.config.schema import DiskConfig
 from node.exchange.codec import encode_command
 from node.exchange.commands import Command, Deposit, ListInstrument, OpenAccount, RaiseRules, RegisterUser
 from node.exchange.events import Event
@@ -46,21 +45,22 @@ from node.exchange.types import Role
 from node.history.change_feed import ChangeFeed
 from node.history.query_pool import QueryLimits, QueryPool
 from node.history.repair_source import RepairSource
+from node.history.snapshots import views as snapshots_views
 from node.history.store import History
-from node.live.leader import LivePrices
-from node.local.ports import free_ports
-from node.market.candles import Candles
-from node.market.quotes import Quotes
-from node.market.tape import Tape
-from node.observability.meters import EntryMeter, OrderMeter
-from node.observability.stats import NodeStats
-from node.playback.peers import SharedFiles
-from node.playback.player import Player
-from node.playback.store import Store
-from node.runtime.clock import SystemClock
-from node.snapshots import views as snapshots_views
-from node.tasks.health.disk_space import MEGABYTE, DiskMonitor
-from node.tasks.health.member_versions import MemberVersions
+from node.host.config.schema import DiskConfig
+from node.host.runtime.clock import SystemClock
+from node.ops.local.ports import free_ports
+from node.prices.playback.peers import SharedFiles
+from node.prices.playback.store import Store
+from node.server.observability.meters import EntryMeter, OrderMeter
+from node.server.observability.stats import NodeStats
+from node.server.tasks.health.disk_space import MEGABYTE, DiskMonitor
+from node.server.tasks.health.member_versions import MemberVersions
+from node.server.tasks.market.live_prices import LivePrices
+from node.server.tasks.market.player import Player
+from node.views.candles import Candles
+from node.views.quotes import Quotes
+from node.views.tape import Tape
 from tests.api.openapi_check import as_described
 from tests.node.exchange.driver import YUAN, copper
 from tests.raft_timings import RELAXED_TIMINGS
@@ -126,7 +126,7 @@ class RiskHealth(Unmonitored):
 
 
 class Applied:
-    """The state machine and its observers, wired as in `node.app`."""
+    """The state machine and its observers, wired as in `node.server.app`."""
 
     def __init__(self, directory: Path) -> None:
         self.machine = Machine()
@@ -318,7 +318,7 @@ class Exchange:
             process=Process(
                 mailer=Mailer(self._mail, lambda: PASSWORD) if self._mail is not None else None,
                 workers=self._settings.workers,  # type: ignore[arg-type]
-                worker_command=[sys.executable, "-m", "node.api_worker", name, "INFO", "text"],
+                worker_command=[sys.executable, "-m", "node.server.api_worker", name, "INFO", "text"],
             ),
         )
         node = Node(member, replica, applied, context, disk, free)

@@ -30,9 +30,9 @@ from api.server import serve_api, services_for
 from api.sockets.direct import DirectConnection
 from api.sockets.timers import Timer
 from benchmarks.wire_load import masked
-from node import open_files
-from node.config import default
-from node.config.loader import load_config
+from node.host import open_files
+from node.host.config import default
+from node.host.config.loader import load_config
 from tests.api.diff.client import Client
 from tests.api.exchange import COPPER, PASSWORD, client, exchange
 from tests.api.fix.peer import Peer

@@ -10,7 +10,7 @@ import pytest
 
 from api.ctp.library import build
 from node.backtest import cache
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 
 NOBODY = 65_534
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to give a file to another user")

@@ -13,7 +13,7 @@ from consensus.errors import Overloaded
 from node.exchange.commands import AdvanceClock, PlaceOrder, SettleDay
 from node.exchange.events import OrderAccepted, OrderCancelled
 from node.exchange.types import TimeCondition
-from node.tasks.market.held_orders import HoldingReplica
+from node.server.tasks.market.held_orders import HoldingReplica
 from tests.api.client.real import until
 from tests.api.ctp.desk import open_desk
 from tests.api.diff.client import Client

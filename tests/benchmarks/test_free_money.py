@@ -19,7 +19,7 @@ from benchmarks.free_money.strategies import (
     queueing_early,
     quoting_inside,
 )
-from node.generator.profile import Profile
+from node.prices.generator.profile import Profile
 from node.recordings import bar_paths
 from node.recordings.model import BUY, Bar, Snapshot
 from node.recordings.trades import book_around
@@ -56,14 +56,14 @@ def test_no_naive_strategy_wins(market: Callable[[int], Run], strategies: dict) 
 
 def test_quoting_inside_a_wide_spread_does_not_win(monkeypatch: pytest.MonkeyPatch) -> None:
     wide = Profile(volatility=0.0002, spread=8, depth=3, volume=300, clustering=0)
-    monkeypatch.setattr("node.generator.market.of_product", lambda *_: wide)
+    monkeypatch.setattr("node.prices.generator.market.of_product", lambda *_: wide)
     assert winners(lambda seed: markets.generated("index", 1, seed), {"inside": quoting_inside}) == []
 
 
 @pytest.mark.integration
 def test_waiting_at_the_front_of_a_queue_does_not_win(monkeypatch: pytest.MonkeyPatch) -> None:
     busy = Profile(volatility=0.0003, spread=1, depth=100, volume=3_000, clustering=0)
-    monkeypatch.setattr("node.generator.market.of_product", lambda *_: busy)
+    monkeypatch.setattr("node.prices.generator.market.of_product", lambda *_: busy)
     monkeypatch.delitem(shipped().families, "DCE.m")  # this tests the book, so it keeps the same six price paths
     assert winners(lambda seed: markets.generated("soybean meal", 8, seed), {"early": queueing_early}) == []
 

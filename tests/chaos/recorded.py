@@ -12,9 +12,9 @@ import trio
 
 from api.settings import Bank
 from chaos.checkers.base import Checker, Violation
-from chaos.evidence import HISTORY, LOG, Evidence, Step
-from chaos.history import History, Seen
-from chaos.replicated_log import Entry, LogCollector, ReplicatedLog
+from chaos.records.evidence import HISTORY, LOG, Evidence, Step
+from chaos.records.history import History, Seen
+from chaos.records.replicated_log import Entry, LogCollector, ReplicatedLog
 from chaos.scenarios import Scenario
 from chaos.workload import Size, Workload
 from consensus.log import entry

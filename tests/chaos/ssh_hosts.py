@@ -15,11 +15,11 @@ from pathlib import Path
 import msgspec
 import trio
 
-from chaos.harness import trading_terms
-from chaos.network import OUTSIDE, Network
-from chaos.node_control import CONTROL_VARIABLE, NodeControl
-from node.local.cluster import LocalCluster
-from node.observability.cluster_status import StatusPoller
+from chaos.lab.harness import trading_terms
+from chaos.lab.network import OUTSIDE, Network
+from chaos.lab.node_control import CONTROL_VARIABLE, NodeControl
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster
 
 NAMES = ("n1", "n2", "n3")
 SSHD = shutil.which("sshd", path=os.pathsep.join([str(Path(sys.executable).parent), "/usr/sbin"]))

@@ -14,20 +14,21 @@ import pytest
 import trio
 from rich.console import Console
 
-from chaos import campaign, directory
+from chaos import campaign
 from chaos.attach import commands
 from chaos.attach.commands import Commands
 from chaos.attach.effects import LOOKS_MIN, Effect
 from chaos.attach.faults import Injector
 from chaos.attach.file import CommandFault, load
-from chaos.guarantees import GUARANTEES
-from chaos.guarantees import tested as rows_of
+from chaos.records import directory
+from chaos.results.guarantees import GUARANTEES
+from chaos.results.guarantees import tested as rows_of
 from chaos.scenarios import files
 from chaos.scenarios.fault_table import FAULTS
 from node.cli import main
-from node.errors import ConfigError
-from node.local.cluster import LocalCluster
-from node.observability.cluster_status import MemberView, NodeView, Overview, PollResult, StatusPoller
+from node.host.errors import ConfigError
+from node.host.status.cluster_status import MemberView, NodeView, Overview, PollResult, StatusPoller
+from node.ops.local.cluster import LocalCluster
 from tests.chaos.ssh_hosts import write_program
 
 ROOT = Path(__file__).parents[2]

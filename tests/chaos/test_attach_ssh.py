@@ -4,7 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from chaos import directory, network
+from chaos.lab import network
+from chaos.records import directory
 from tests.chaos.ssh_hosts import NAMES, SSHD, running_hosts
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

@@ -11,14 +11,15 @@ import pytest
 import trio
 from rich.console import Console
 
-from chaos import campaign, directory
+from chaos import campaign
 from chaos import run as running
-from chaos.directory import Run
+from chaos.load.traffic import Watcher
+from chaos.records import directory
+from chaos.records.directory import Run
 from chaos.run import RunOptions
 from chaos.scenarios import CATALOGUE, Scenario
 from chaos.scenarios.failover import repeated_failover
 from chaos.scenarios.scenario import together
-from chaos.traffic import Watcher
 from node.cli import main
 
 pytestmark = pytest.mark.integration

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from chaos.checkers.change_copies import ChangeCopies
-from chaos.history import Copied
+from chaos.records.history import Copied
 from node.exchange.commands import Deposit
 from node.exchange.events import FundsMoved
 from qaexchange.codec import encode

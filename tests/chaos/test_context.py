@@ -14,10 +14,10 @@ import trio
 
 from chaos.context import ScenarioContext
 from chaos.faults import Fault
-from chaos.history import History
+from chaos.load.traffic import Stuck
+from chaos.records.history import History
 from chaos.scenarios import CATALOGUE
 from chaos.scenarios.disk import FATAL
-from chaos.traffic import Stuck
 
 
 class Rehearsal(ScenarioContext):

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from chaos import guarantees
 from chaos.checkers.coverage import Coverage
-from chaos.history import Done, Fault, Invoke, Majority, OutageLimit, Seen, Setup
+from chaos.records.history import Done, Fault, Invoke, Majority, OutageLimit, Seen, Setup
+from chaos.results import guarantees
 from node.exchange import commands
 from node.exchange.events import RequestRepeated
 

@@ -14,13 +14,13 @@ import trio
 
 from api.http.unavailable import serve_unavailable
 from chaos.checkers.diff_copies import DiffCopies
-from chaos.history import History, Pushed, read
+from chaos.records.history import History, Pushed, read
 from chaos.workload import python_client
 from chaos.workload.diff_socket import DiffSocket
 from chaos.workload.plain_http import PlainHttp
 from chaos.workload.plain_socket import PlainSocket
 from consensus.errors import Overloaded
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 from qaexchange import Rejected
 from qaexchange.websocket.stream import PrivateEvents
 from qaexchange.websocket.wire import Reset

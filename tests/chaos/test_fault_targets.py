@@ -6,16 +6,16 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from chaos import network
-from chaos.capabilities import Capability, why_unavailable
 from chaos.disk import mount
 from chaos.faults.orders import InsteadOfReply
-from chaos.report import Outages
+from chaos.lab import network
+from chaos.lab.capabilities import Capability, why_unavailable
+from chaos.results.report import Outages
 from chaos.scenarios.injectors import fault_of
 from chaos.scenarios.targets import Step, with_names
 from node.cli import cluster, main
-from node.config import default
-from node.local import fault_socket
+from node.host.config import default
+from node.server.up_hooks import fault_socket
 
 TARGETS = [("leader", {"n2"}), ("follower", {"n1", "n3"}), ("n2", {"n2"}), ("n3", {"n3"})]
 

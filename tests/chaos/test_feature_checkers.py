@@ -15,10 +15,10 @@ from chaos.checkers.due_work import DueWork
 from chaos.checkers.features import Features
 from chaos.checkers.ledger import Ledger
 from chaos.checkers.replicas import Replicas
-from chaos.evidence import Begin, Step
-from chaos.history import Required, Restored
-from chaos.replicated_log import Entry
-from chaos.verdict import judge
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import Required, Restored
+from chaos.records.replicated_log import Entry
+from chaos.results.verdict import judge
 from node.exchange import commands
 from node.exchange.codec import decode_command
 from node.exchange.commands import AdvanceClock, ListMedianInstrument, PlaceOrder, PlaySnapshot, SetPriceBand

@@ -4,11 +4,11 @@ import sys
 
 import pytest
 
-from chaos import directory
-from chaos.capabilities import detect, why_unavailable
-from chaos.report import Report
+from chaos.lab.capabilities import detect, why_unavailable
+from chaos.records import directory
+from chaos.results.report import Report
 from node.cli import main
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 from storage.release import RELEASE
 from tests.examples.programs import EXAMPLES
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from chaos.checkers.fix_reports import FixReports
-from chaos.evidence import Begin
-from chaos.history import Fault, Pushed, Setup
+from chaos.records.evidence import Begin
+from chaos.records.history import Fault, Pushed, Setup
 from node.exchange.events import FillReversed, OrderAccepted, OrderCancelled
 from node.exchange.machine import Machine
 

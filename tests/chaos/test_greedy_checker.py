@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from api.spec.limits import LIMITS
-from chaos import greedy
 from chaos.checkers.greedy import AUDIT, DUE, Greedy, undocumented
-from chaos.history import AnyRecord, Done, Greed, Invoke, Refusal, Seen, Served, Taken
+from chaos.load import greedy
+from chaos.records.history import AnyRecord, Done, Greed, Invoke, Refusal, Seen, Served, Taken
 
 FULL = Refusal(2009, "TOO_MANY_ACCOUNTS", 422)
 LATER = Refusal(9004, "TOO_MANY_REQUESTS", 429, waits=True)

@@ -13,8 +13,8 @@ import httpx
 import pytest
 
 from node.cli.cluster import fetch_overview
-from node.config.loader import load_config
-from node.observability.cluster_status import NodeView
+from node.host.config.loader import load_config
+from node.host.status.cluster_status import NodeView
 from qaexchange import SyncClient
 from tests.docs.test_tutorials import Reader
 from tests.markdown_steps import shell

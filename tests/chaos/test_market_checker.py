@@ -8,14 +8,14 @@ import msgspec
 import pytest
 
 from chaos.checkers.market import PERIOD_NS, Market
-from chaos.evidence import Begin, Step
-from chaos.history import Pushed
-from chaos.replicated_log import Entry
+from chaos.records.evidence import Begin, Step
+from chaos.records.history import Pushed
+from chaos.records.replicated_log import Entry
 from node.exchange.commands import AdvanceClock
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.history.rows import Recorder
-from node.market.candles import Bar, Candles
+from node.views.candles import Bar, Candles
 from tests.node.exchange.driver import BUY, MONDAY_NS, SELL, Driver, index_future
 
 

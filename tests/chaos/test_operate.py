@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from chaos.load.traffic import Stuck
 from chaos.scenarios import members
-from chaos.traffic import Stuck
 
 
 @pytest.fixture

@@ -9,11 +9,11 @@ import pytest
 from api.backend.requests import SubmitOrder
 from api.ws.codec import JSON
 from chaos.checkers.overload import Overload
-from chaos.evidence import Step
-from chaos.history import Offered
-from chaos.replicated_log import Entry
+from chaos.records.evidence import Step
+from chaos.records.history import Offered
+from chaos.records.replicated_log import Entry
+from chaos.results.verdict import _overload
 from chaos.scenarios.overload import lowest_bid
-from chaos.verdict import _overload
 from node.exchange.codec import decode_command
 from node.exchange.machine import Machine
 from tests.node.exchange.driver import BUY, Driver, copper

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from chaos.evidence import HISTORY, LOG
-from chaos.history import History, Level
+from chaos.lab.node_control import NodeControl
 from chaos.node import patched
-from chaos.node_control import NodeControl
-from chaos.replicated_log import LogCollector
-from chaos.verdict import judge
+from chaos.records.evidence import HISTORY, LOG
+from chaos.records.history import History, Level
+from chaos.records.replicated_log import LogCollector
+from chaos.results.verdict import judge
 from chaos.workload.driver import Result
 from chaos.workload.plain_http import PlainHttp
 from node.exchange.limits.idempotency import IdempotencyKeys

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaos.directory import outcome
+from chaos.records.directory import outcome
+from chaos.results.verdict import judge
 from chaos.run import RunOptions, run_scenario
 from chaos.scenarios import CATALOGUE, Scenario
-from chaos.verdict import judge
 from tests.chaos.recorded import calm
 
 pytestmark = pytest.mark.integration

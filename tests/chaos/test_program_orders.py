@@ -13,9 +13,9 @@ import trio
 import trio.testing
 from websockets.frames import Frame, Opcode
 
-from chaos.history import Answered, History, LostCancel, Sent
 from chaos.program.orders import CANCEL, FixReader, HttpReader
 from chaos.program.tap import Tap
+from chaos.records.history import Answered, History, LostCancel, Sent
 from chaos.workload.fix_initiator import encode
 
 ORDER = {"instrument_id": "m", "direction": "BUY", "offset": "OPEN", "volume": 1}

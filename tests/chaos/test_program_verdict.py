@@ -11,7 +11,7 @@ import pytest
 from chaos.checkers import own_records
 from chaos.checkers.program import ProgramVerdict, judge_program
 from chaos.checkers.program_facts import Fill, Logged, ProgramFacts
-from chaos.history import Answered, AnyRecord, Connected, Fault, LostCancel, Program, Sent
+from chaos.records.history import Answered, AnyRecord, Connected, Fault, LostCancel, Program, Sent
 
 
 class Story:

@@ -16,10 +16,10 @@ from xml.etree import ElementTree
 import pytest
 import trio
 
-from chaos import directory
 from chaos.checkers.program import ProgramVerdict
 from chaos.program import process
 from chaos.program.session import Session, _wait_for_positions
+from chaos.records import directory
 from node.cli import main
 from node.cli.trading.tqsdk import VENDOR_GUARD
 from tests.api.client.vnpy.test_vnpy import PACKAGES

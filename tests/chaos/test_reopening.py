@@ -16,7 +16,7 @@ from node.exchange.events import CommandRejected, ExpiryClosed, LiquidationStart
 from node.exchange.levels.rules import NEWEST, NINE
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.types import Comparison, ConditionType, Offset, PriceType, TimeCondition
-from node.generator.market import GeneratedMarket
+from node.prices.generator.market import GeneratedMarket
 from tests.chaos.test_feature_checkers import problems
 from tests.node.exchange.driver import BUY, MONDAY_NS, SELL, YUAN, Driver, copper, of
 from tests.node.exchange.stream.mixed import MixedStream, small_budgets

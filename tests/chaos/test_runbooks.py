@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import chaos
-from chaos.network import OUTSIDE
+from chaos.lab.network import OUTSIDE
 from tests.machines import simulated_machines
 from tests.markdown_steps import steps_in
 

@@ -12,14 +12,14 @@ import pytest
 
 from chaos import campaign
 from chaos import run as running
-from chaos.capabilities import Capability, detect
-from chaos.guarantees import GUARANTEES
-from chaos.privileges import NEEDS_ROOT
+from chaos.lab.capabilities import Capability, detect
+from chaos.lab.privileges import NEEDS_ROOT
+from chaos.results.guarantees import GUARANTEES
 from chaos.scenarios import files
 from chaos.scenarios.fault_table import FAULTS
 from chaos.scenarios.targets import Step
 from node.cli import main
-from node.errors import ConfigError
+from node.host.errors import ConfigError
 
 ROOT = Path(__file__).parents[2]
 PAGES = ("chaos.md", "chaos-scenarios.md", "chaos-program.md")

@@ -12,22 +12,22 @@ from pathlib import Path
 import pytest
 import trio
 
+from chaos.attach.backups import fetch_logs
 from chaos.attach.run import run_on_cluster
-from chaos.backups import fetch_logs
-from chaos.capabilities import detect
-from chaos.directory import HISTORY, LOG
-from chaos.harness import trading_terms
-from chaos.history import AnyRecord, Fault, Seen, read
+from chaos.lab.capabilities import detect
+from chaos.lab.harness import trading_terms
+from chaos.records.directory import HISTORY, LOG
+from chaos.records.history import AnyRecord, Fault, Seen, read
+from chaos.results.verdict import Verdict, judge
 from chaos.run import RunOptions, run_scenario
 from chaos.scenarios import CATALOGUE, Scenario
 from chaos.scenarios.failover import repeated_failover
 from chaos.scenarios.members import remove_the_leader
 from chaos.scenarios.scenario import together
 from chaos.scenarios.snapshots import KillWhileInstalling
-from chaos.verdict import Verdict, judge
-from node.config import default
-from node.config.loader import load_config
-from node.local.cluster import LocalCluster, loopback_nodes
+from node.host.config import default
+from node.host.config.loader import load_config
+from node.ops.local.cluster import LocalCluster, loopback_nodes
 from qaexchange import TrioClient
 from tests.chaos.recorded import calm
 

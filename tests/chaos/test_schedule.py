@@ -11,18 +11,18 @@ import pytest
 import tomlkit
 import trio
 
-from chaos.capabilities import Capability, detect
 from chaos.context import ScenarioContext
 from chaos.faults import NotInjected
 from chaos.faults.disk import FullDisk
 from chaos.faults.process import Kill
 from chaos.faults.tcp import Delay, Hold, HoldAll, RoundTrip
-from chaos.harness import Harness, NoLeader
-from chaos.history import Fault, History, Majority, Unchecked
+from chaos.lab.capabilities import Capability, detect
+from chaos.lab.harness import Harness, NoLeader
+from chaos.lab.tcp_proxy import TcpProxy
 from chaos.program.session import NoMoreOrders
+from chaos.records.history import Fault, History, Majority, Unchecked
 from chaos.scenarios import files, schedule
-from chaos.tcp_proxy import TcpProxy
-from node.errors import ConfigError
+from node.host.errors import ConfigError
 from tests.chaos import random_scenarios
 
 RECOVERY_S = 3  # two seconds of `Cluster.settle`, and the pause for a program's retry

@@ -12,15 +12,15 @@ import pytest
 import trio
 
 from chaos.context import ScenarioContext
-from chaos.harness import Harness
+from chaos.lab.harness import Harness
+from chaos.lab.node_control import NodeControl
+from chaos.lab.tcp_proxy import LOOPBACK, TcpProxy
+from chaos.load.traffic import traffic
 from chaos.node import patched
-from chaos.node_control import NodeControl
 from chaos.program import session
 from chaos.program.options import ProgramOptions
-from chaos.tcp_proxy import LOOPBACK, TcpProxy
-from chaos.traffic import traffic
 from consensus.ports import Member
-from node.tasks.health.member_versions import MemberVersions
+from node.server.tasks.health.member_versions import MemberVersions
 
 pytestmark = pytest.mark.integration
 

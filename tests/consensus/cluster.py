@@ -20,7 +20,7 @@ from consensus.errors import NoQuorum, NotLeader
 from consensus.network.tls import TlsFiles
 from consensus.ports import Member
 from consensus.replica import Replica
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 
 
 def members(count: int) -> tuple[Member, ...]:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from chaos.sim.clock import virtual_time
-from consensus import raft
+from consensus.protocol import raft
 from tests.consensus.manual_cluster import ELECTION_MIN_MS, Simulation
 
 

@@ -16,7 +16,7 @@ from consensus.errors import ConsensusError, NoQuorum, NotLeader
 from consensus.log import entry
 from consensus.log.journal import Journal
 from tests.consensus.manual_cluster import ELECTION_MAX_MS, Simulation
-from tests.consensus.test_guards import deliver
+from tests.consensus.protocol.test_guards import deliver
 
 
 @contextmanager

@@ -12,15 +12,16 @@ from pathlib import Path
 import pytest
 
 from chaos.sim.node import SimNode
-from consensus import membership, peers
 from consensus.log import entry
-from consensus.membership import Membership, mark
+from consensus.members import membership
+from consensus.members.membership import Membership, mark
 from consensus.network import wire
 from consensus.network.peer_admission import PeerInfo, PeerRejection
-from consensus.peers import Peer
 from consensus.ports import FormerMember
+from consensus.protocol import peers
+from consensus.protocol.peers import Peer
 from tests.consensus.manual_cluster import Simulation
-from tests.consensus.test_membership_changes import add, calm, carry_out, commands, member, until, voters
+from tests.consensus.members.test_membership_changes import add, calm, carry_out, commands, member, until, voters
 from tests.consensus.test_partitions import cut
 
 

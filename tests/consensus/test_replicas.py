@@ -9,8 +9,8 @@ from unittest import mock
 import pytest
 import trio
 
-from consensus import pacing
 from consensus.errors import ConsensusError, NoQuorum, NotLeader, OutcomeUnknown, Overloaded
+from consensus.loop import pacing
 from consensus.network.links import Links
 from consensus.ports import Receipt
 from tests.consensus.cluster import cluster, until

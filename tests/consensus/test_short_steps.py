@@ -11,8 +11,8 @@ import pytest
 
 from chaos.sim.clock import virtual_time
 from chaos.sim.node import SimNode
-from consensus import fanout
 from consensus.core import Core
+from consensus.flow_control import fanout
 from tests.consensus.manual_cluster import HEARTBEAT_MS, Simulation
 
 

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from consensus.errors import NoQuorum
-from consensus.lease import LeaseLapse
+from consensus.leadership.lease import LeaseLapse
 from tests.consensus.cluster import cluster
+from tests.consensus.leadership.test_lease import LEASE_S
 from tests.consensus.manual_cluster import ELECTION_MIN_MS
-from tests.consensus.test_lease import LEASE_S
 from tests.consensus.test_partitions import calm
 
 MIN_S = ELECTION_MIN_MS / 1000

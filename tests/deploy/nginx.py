@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from tests.raft_timings import RELAXED_TIMINGS
 
 MANUAL = Path(__file__).parents[2] / "docs/proxy.md"

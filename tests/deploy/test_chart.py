@@ -14,10 +14,10 @@ import pytest
 import trio
 import yaml
 
-from node.config.loader import load_config
-from node.config.writer import with_table
-from node.kubernetes import release, settings
-from node.security import certificates
+from node.host.config.loader import load_config
+from node.host.config.writer import with_table
+from node.host.security import certificates
+from node.ops.kubernetes import release, settings
 from tests.deploy.kubernetes import PAGE
 from tests.node.backup.running import running_exchange
 

@@ -13,8 +13,8 @@ import pytest
 from cryptography import x509
 
 from api.rest import ROUTES
-from node.config.loader import load_config
-from node.install.hosts import API_PORT, RAFT_PORT
+from node.host.config.loader import load_config
+from node.ops.install.hosts import API_PORT, RAFT_PORT
 
 pytestmark = pytest.mark.integration
 

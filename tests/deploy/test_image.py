@@ -39,7 +39,7 @@ def test_pruned_packages_are_enough_to_run_a_node(tmp_path: Path) -> None:
     compiled = {"QAEXCHANGE_COMPILED": str(place / "compiled")}
     first_and_second_start(tmp_path, place / "bin", more=compiled)
     reported = subprocess.run(
-        [place / "bin/python", "-c", "from node.native import loader; print(loader.use(), loader.why_not())"],
+        [place / "bin/python", "-c", "from node.host.native import loader; print(loader.use(), loader.why_not())"],
         cwd=tmp_path, env=os.environ | compiled, check=True, capture_output=True, text=True,
     )  # fmt: skip
     assert reported.stdout.split() == ["True"]

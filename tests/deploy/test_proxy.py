@@ -12,7 +12,7 @@ import pytest
 import trio
 from trio_websocket import open_websocket_url
 
-from node.security import client_tls
+from node.host.security import client_tls
 from qaexchange import NewOrder, TrioClient
 from tests.deploy import nginx
 

@@ -6,7 +6,7 @@ import httpx
 import pytest
 import trio
 
-from node.security import api_tls, client_tls
+from node.host.security import api_tls, client_tls
 from tests.deploy import nginx
 
 pytestmark = pytest.mark.integration

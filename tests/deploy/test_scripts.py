@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 
 pytestmark = pytest.mark.integration
 

@@ -11,7 +11,7 @@ import pytest
 from qaexchange import ClientError, SyncClient
 from tests.docs.test_tutorials import PORTS, ROOT, Reader
 from tests.markdown_steps import Step, as_script, check_output, shell, steps_in
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 
 
 @pytest.mark.integration

@@ -20,7 +20,7 @@ from typing import Final
 import pytest
 import tomlkit
 
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 from qaexchange import ClientError, SyncClient
 from tests.install import ctp_clients
 from tests.markdown_steps import Step, as_script, check_output, says, shell, steps_in

@@ -15,13 +15,13 @@ import trio
 
 from node.backup.archive import open_archive
 from node.cli import main
-from node.config.loader import ClusterConfig, load_config
-from node.config.writer import to_toml
 from node.history.store import DIRECTORY
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
-from node.observability.cluster_status import StatusPoller
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.config.writer import to_toml
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from qaexchange import NewOrder, TrioClient
 from storage.engine.lsm import Lsm
 from storage.keys import tail_of

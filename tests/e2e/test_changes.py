@@ -10,8 +10,8 @@ import sys
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 
 pytestmark = pytest.mark.integration

@@ -13,11 +13,11 @@ import pytest
 import trio
 
 from node.exchange import rejects
-from node.local.cluster import Launch, LocalCluster
-from node.native import fallback, loader
-from node.observability.cluster_status import NodeView, StatusPoller
-from node.process import EXIT_FATAL
-from node.security.secrets import ADMIN_USERNAME
+from node.host.native import fallback, loader
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import NodeView, StatusPoller
+from node.ops.local.cluster import Launch, LocalCluster
+from node.server.process import EXIT_FATAL
 from qaexchange import ClientError, TrioClient
 from tests.api.client.real import all_orders, order, trader, until
 from tests.node.backup.test_restored_files import LEFT_OUT, RESTORED

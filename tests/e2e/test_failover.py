@@ -11,8 +11,8 @@ import httpx
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
-from node.observability.cluster_status import StatusPoller
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster
 from qaexchange import NewOrder, SocketSettings, TrioClient
 
 pytestmark = pytest.mark.integration

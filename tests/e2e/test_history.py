@@ -10,9 +10,9 @@ import pytest
 import trio
 
 from node.cli import main
-from node.local.cluster import LocalCluster
-from node.observability.cluster_status import NodeView, StatusPoller
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import NodeView, StatusPoller
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 from tests.raft_timings import RELAXED_TIMINGS
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from qaexchange import NewOrder
 from tests.e2e.test_failover import agree, trader
 

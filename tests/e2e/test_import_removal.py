@@ -9,9 +9,9 @@ import httpx
 import pytest
 import trio
 
-from node.config.loader import ClusterConfig, load_config
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 from tests.api.diff.market_data.test_imported_history import past
 from tests.e2e.test_backup import COPPER, administrator, moved, run, urls  # noqa: F401 (a fixture)

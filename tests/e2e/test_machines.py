@@ -2,7 +2,7 @@
 
 import pytest
 
-from chaos.network import OUTSIDE
+from chaos.lab.network import OUTSIDE
 from tests.machines import deployment_steps, simulated_machines
 
 PATIENT = {"heartbeat_ms": 200, "election_min_ms": 3_000, "election_max_ms": 6_000, "submit_timeout_ms": 15_000}

@@ -14,11 +14,11 @@ import httpx
 import pytest
 import trio
 
-from node.config.loader import ClusterConfig, load_config
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
-from node.observability.cluster_status import StatusPoller
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from qaexchange import NewOrder, TrioClient
 from tests.e2e.test_failover import trader
 from tests.raft_timings import RELAXED_TIMINGS

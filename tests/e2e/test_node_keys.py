@@ -10,8 +10,8 @@ import jwt
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient, Unauthenticated
 from tests.e2e.test_members import run_cli
 from tests.raft_timings import RELAXED_TIMINGS

@@ -14,10 +14,10 @@ import trio
 from api.diff.market_data import index
 from api.diff.market_data.continuous import Continuous
 from benchmarks.old_exchange.clients import Running, chart, running
-from node.config import default as config_default
-from node.config.loader import tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
+from node.host.config import default as config_default
+from node.host.config.loader import tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
 
 
 async def check_charts(node: Running, name: str) -> None:

@@ -12,14 +12,14 @@ import trio
 
 from node.cli.operations import up_play
 from node.cli.operations.up_play import PlayRequest
-from node.local.cluster import LocalCluster
-from node.playback import opening
-from node.playback.packing import Packer
+from node.ops.local.cluster import LocalCluster
+from node.prices.playback import opening
+from node.prices.playback.packing import Packer
 from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording
 from qaexchange import NewOrder, Rejected, TrioClient
 from tests.e2e.test_failover import FUNDS, agree, trader
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 
 pytestmark = pytest.mark.integration
 

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from node.cli import main
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 
 pytestmark = pytest.mark.integration

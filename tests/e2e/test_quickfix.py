@@ -18,7 +18,7 @@ import trio
 from benchmarks.quickfix import DICTIONARY, build_initiator, is_installed
 from chaos.workload.fix_initiator import Field, Received, encode, now, take_messages
 from node.cli.trading.fix import settings
-from node.local.cluster import LocalCluster, loopback_nodes
+from node.ops.local.cluster import LocalCluster, loopback_nodes
 from qaexchange import TrioClient
 from tests.api.client.real import CU, all_orders, order, trader, until
 from tests.raft_timings import RELAXED_TIMINGS

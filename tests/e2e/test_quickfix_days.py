@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaos import clocks
+from chaos.lab import clocks
 from node.cli.trading.fix import settings
-from node.local.cluster import Launch, LocalCluster, loopback_nodes
+from node.ops.local.cluster import Launch, LocalCluster, loopback_nodes
 from qaexchange import TrioClient
 from tests.api.client.real import PASSWORD, order, trader, until
 from tests.e2e.test_quickfix import DICTIONARY, QuickFix, program  # noqa: F401 (a fixture)

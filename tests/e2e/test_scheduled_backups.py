@@ -13,7 +13,7 @@ import trio
 from node.backup.archive import open_archive
 from node.backup.s3_keys import Keys
 from node.cli import main
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from tests.raft_timings import RELAXED_TIMINGS
 from tests.s3_server import BUCKET, s3_server
 

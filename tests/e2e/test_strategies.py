@@ -15,12 +15,12 @@ import trio
 from node.backtest.markets import Data
 from node.backtest.running import backtest
 from node.cli.operations import up_play
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from node.recordings.options import ReadOptions
 from qaexchange import TrioClient
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.backtest.test_rolls import tick_file
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]  # queries of bars run at low priority
 

@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from node.cli import main
-from node.local.cluster import LocalCluster
-from node.security import certificates, client_tls
+from node.host.security import certificates, client_tls
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 from tests.api.client.real import order, trader
 from tests.raft_timings import RELAXED_TIMINGS

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.local.ports import free_ports
-from node.local.tqsdk_settings import variables
+from node.ops.local.cluster import LocalCluster, loopback_nodes
+from node.ops.local.ports import free_ports
+from node.ops.local.tqsdk_settings import variables
 from qaexchange import Direction, NewOrder, OutcomeUnknown, TrioClient, Unavailable
 from tests.api.client.real import CU, all_orders, order, running, trader, until
 from tests.api.diff.conftest import tqsdk_python  # noqa: F401 (a fixture)

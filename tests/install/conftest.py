@@ -82,7 +82,7 @@ def installed(another_python: Path, wheels: Wheels, tmp_path_factory: pytest.Tem
         tools = ("hypothesis", "pytest", "pytest-timeout", "pytest-trio", "pytest-xdist")
         programs = environment(another_python, folder, wheels.exchange, *tools)
         # compile once, instead of in three nodes at the same time
-        run(programs / "python", "-c", "import node.app, node.cli.operations.up")
+        run(programs / "python", "-c", "import node.server.app, node.cli.operations.up")
 
     with shared(place_of_the_run(tmp_path_factory) / "installed", make) as folder:
         yield folder / "venv/bin"

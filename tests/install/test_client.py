@@ -14,7 +14,7 @@ import pytest
 import trio
 
 import qaexchange
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from storage.release import RELEASE
 from tests.install.conftest import Wheels
 from tests.install.pythons import ROOT, environment, run

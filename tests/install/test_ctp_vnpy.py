@@ -18,18 +18,18 @@ import pytest
 import tomlkit
 import trio
 
-from chaos import clocks
+from chaos.lab import clocks
 from node.cli.operations import up_play
 from node.cli.operations.up_play import PlayRequest
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.local.ports import free_ports
+from node.ops.local.cluster import LocalCluster, loopback_nodes
+from node.ops.local.ports import free_ports
 from node.recordings.options import ReadOptions
 from qaexchange import TrioClient
 from tests.api.client.real import PASSWORD, trader
 from tests.api.client.vnpy.test_vnpy import CTA_PACKAGES, PACKAGES
 from tests.install.ctp_clients import install, install_vnpy_ctp
 from tests.install.pythons import ENVIRON, ROOT
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 from tests.raft_timings import RELAXED_TIMINGS
 
 pytestmark = pytest.mark.slow

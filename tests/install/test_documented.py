@@ -33,7 +33,7 @@ LARGE = {  # hundreds of megabytes each
     ("-c constraints.txt uv", "-c constraints.txt '.[dev]'"): f"import pytest; {EXCHANGE}",
     ("-c constraints.txt -e .",): EXCHANGE,
     ("-e .",): EXCHANGE,
-    ("-c constraints.txt -e '.[live]'",): f"from node.live.ctp_feed import load_api; load_api(); {EXCHANGE}",
+    ("-c constraints.txt -e '.[live]'",): f"from node.prices.live.ctp_feed import load_api; load_api(); {EXCHANGE}",
     ("-q -c constraints.txt -e '.[docs]'",): f"import furo, myst_parser; {EXCHANGE}",
     ("-c constraints.txt uv", "-c constraints.txt -e '.[dev]'"): f"import pytest; {EXCHANGE}",
     ("--quiet --target tutorial/ctp openctp-ctp==6.7.11.0",): "import os; assert os.listdir('tutorial/ctp')",

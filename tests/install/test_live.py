@@ -18,8 +18,8 @@ from node.cli.operations import up_play
 from node.cli.operations.up_play import PlayRequest
 from node.exchange.commands import AdvanceClock, SettleDay
 from node.exchange.types import Role
-from node.live.hours import trading_day
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
+from node.prices.live.hours import trading_day
 from node.recordings.model import Snapshot
 from node.recordings.options import ReadOptions
 from node.recordings.reader import open_recording
@@ -28,7 +28,7 @@ from tests.api import exchange as in_process
 from tests.api.client.real import until
 from tests.install.ctp_clients import install
 from tests.install.pythons import ENVIRON, ROOT
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 
 pytestmark = pytest.mark.integration
 

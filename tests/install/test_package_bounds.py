@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from node.backup.archive import open_archive
-from node.local.cluster import Launch, LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import Launch, LocalCluster
 from qaexchange import TrioClient
 from tests.api.client.real import CU, order, trader
 from tests.install.bounds import lowest

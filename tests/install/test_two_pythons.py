@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.local.cluster import Launch, LocalCluster
-from node.observability.cluster_status import StatusPoller
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import StatusPoller
+from node.ops.local.cluster import Launch, LocalCluster
 from qaexchange import NewOrder, Rejected, TrioClient
 from tests.api.client.real import CU, order, trader
 from tests.raft_timings import RELAXED_TIMINGS

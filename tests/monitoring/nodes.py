@@ -19,12 +19,12 @@ import trio
 
 from api.identity.tokens import Tokens
 from consensus.errors import NoQuorum, NotLeader
-from node.app import Node
 from node.exchange.codec import encode_command
 from node.exchange.commands import Command, Deposit, OpenAccount, RegisterUser
 from node.exchange.events import CommandRejected
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
+from node.server.app import Node
 from tests.node.exchange.driver import YUAN
 
 DISK_MEGABYTES = 100_000  # a twentieth of it is still above `disk.low_megabytes`

@@ -16,8 +16,8 @@ import httpx
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.config.loader import ClusterConfig
-from node.observability import monitoring_files
+from node.host.config.loader import ClusterConfig
+from node.ops.monitoring import monitoring_files
 from tests.monitoring import promtool
 
 RULES = monitoring_files.directory() / monitoring_files.RULES

@@ -20,17 +20,17 @@ from api.limits.defaults import METRICS_S
 from api.monitoring.problems import KINDS
 from api.schemas.live import PlayLive
 from consensus.errors import ConsensusError
-from node.app import Node
 from node.cli import main
-from node.config.writer import with_table
-from node.doctor.cluster import examine
 from node.exchange.codec import encode_command
 from node.exchange.commands import AdvanceClock, Deposit, PlaceOrder, SetCalendar, SetFund, SettleDay
 from node.exchange.types import Direction, Offset, Phase
-from node.local.cluster import LocalCluster
-from node.native import fallback
-from node.observability.cluster_status import StatusPoller
-from node.security import certificates
+from node.host.config.writer import with_table
+from node.host.native import fallback
+from node.host.security import certificates
+from node.host.status.cluster_status import StatusPoller
+from node.ops.doctor.cluster import examine
+from node.ops.local.cluster import LocalCluster
+from node.server.app import Node
 from tests.api.client.real import until
 from tests.monitoring import promtool
 from tests.monitoring.nodes import Disks, Nodes, OffsetClock, nodes

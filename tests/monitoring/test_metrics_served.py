@@ -18,7 +18,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from api.monitoring.prometheus import exposition
 from api.server import services_for
 from node.exchange.types import Role
-from node.observability import dashboards, monitoring_files
+from node.ops.monitoring import dashboards, monitoring_files
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.api.exchange import Node, client, exchange, order
 from tests.monitoring import promtool
@@ -77,7 +77,7 @@ async def test_every_queried_metric_is_served(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", dashboards.ALL)
 def test_dashboard_file_is_current_and_well_formed(name: str) -> None:
     path = monitoring_files.directory() / monitoring_files.DASHBOARDS / f"{name}.json"
-    assert path.read_text("utf-8") == dashboards.to_json(name), "python -m node.observability.dashboards"
+    assert path.read_text("utf-8") == dashboards.to_json(name), "python -m node.ops.monitoring.dashboards"
     model = dashboards.dashboard(name)
     assert model["id"] is None and model["schemaVersion"] >= 36 and len(model["uid"]) <= 40
     assert [variable["type"] for variable in model["templating"]["list"]] == ["datasource", "query"]

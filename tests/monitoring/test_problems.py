@@ -23,15 +23,15 @@ from api.monitoring.problems import CRITICAL, KINDS, WARNING
 from api.monitoring.server_errors import ServerErrors
 from api.ports import Requester
 from api.queries.history_pages import run_series
-from node.console.cluster_table import plain_line
-from node.doctor.cluster import examine
+from node.cli.console.cluster_table import plain_line
 from node.exchange.commands import AdvanceClock, PlaceConditional, PlaySnapshot, SetGenerator, SettleDay
 from node.exchange.types import Comparison, ConditionType, Offset, PriceType
 from node.history import archiver, query_pool
-from node.local.cluster import loopback_nodes
-from node.observability.cluster_status import StatusPoller
-from node.tasks.health import api_handover, log_probe, port_probe, shared_settings, warnings
-from node.tasks.market import long_pauses, quote_probe
+from node.host.status.cluster_status import StatusPoller
+from node.ops.doctor.cluster import examine
+from node.ops.local.cluster import loopback_nodes
+from node.server.tasks.health import api_handover, log_probe, port_probe, shared_settings, warnings
+from node.server.tasks.market import long_pauses, quote_probe
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.fork_server import start_worker

@@ -12,8 +12,8 @@ import httpx
 import pytest
 import trio
 
-from node.local.ports import free_ports
-from node.observability import monitoring_files
+from node.ops.local.ports import free_ports
+from node.ops.monitoring import monitoring_files
 from qaexchange import TrioClient
 from tests.api.client.real import order, running, trader
 from tests.monitoring import prometheus_program

@@ -7,9 +7,9 @@ import yaml
 from typer.testing import CliRunner
 
 from node.cli.operations.monitoring import app
-from node.config.loader import load_config
-from node.observability import monitoring_files
-from node.observability.prometheus_config import merge
+from node.host.config.loader import load_config
+from node.ops.monitoring import monitoring_files
+from node.ops.monitoring.prometheus_config import merge
 
 OWN = """\
 # 值班: ask the night shift

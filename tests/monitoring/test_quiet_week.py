@@ -11,17 +11,17 @@ import trio
 
 from consensus.errors import ConsensusError
 from node.backup import scheduler
-from node.doctor.cluster import examine
 from node.exchange.commands import AdvanceClock, SetGenerator
-from node.local.cluster import loopback_nodes
-from node.observability.cluster_status import StatusPoller
-from node.tasks.health import port_probe
-from node.tasks.market import daily_settlement, quote_probe, rollover
+from node.host.status.cluster_status import StatusPoller
+from node.ops.doctor.cluster import examine
+from node.ops.local.cluster import loopback_nodes
+from node.server.tasks.health import port_probe
+from node.server.tasks.market import daily_settlement, quote_probe, rollover
 from node.terms.listings import state_day
 from tests.api.client.real import until
 from tests.monitoring import nodes as harness
 from tests.monitoring.test_alert_faults import PATIENT
-from tests.node.test_unattended import COPPER, offset_s, reach
+from tests.node.server.test_unattended import COPPER, offset_s, reach
 
 DAYS = [date(2027, 1, 5) + timedelta(days) for days in range(7)]
 RESTART_DAY = DAYS[2]

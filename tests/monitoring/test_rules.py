@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
-from node.config.loader import load_config
-from node.local.cluster import LocalCluster
-from node.observability import monitoring_files
+from node.host.config.loader import load_config
+from node.ops.local.cluster import LocalCluster
+from node.ops.monitoring import monitoring_files
 from tests.monitoring import ROOT, promtool
 from tests.monitoring.scenarios import RULES, alerts
 

@@ -10,9 +10,9 @@ import trio
 
 from api.ports import MemberRules
 from node.cli.storage.backup_schedule import schedule
-from node.config.loader import config_of
-from node.config.writer import with_table
-from node.tasks.health.shared_settings import SettingsCheck, checksums
+from node.host.config.loader import config_of
+from node.host.config.writer import with_table
+from node.server.tasks.health.shared_settings import SettingsCheck, checksums
 from tests.node.backup.running import running_exchange
 
 BASE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:1"\napi = "127.0.0.1:2"\n'

@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 import trio
 
-from node.observability import tracing
-from node.observability.tracing import Span, Tracer, parent_of
+from node.server.observability import tracing
+from node.server.observability.tracing import Span, Tracer, parent_of
 from qaexchange import NewOrder, TrioClient
 from tests.api.client.real import CU, running, trader
 from tests.api.exchange import client, exchange, order
@@ -162,7 +162,7 @@ def test_collector_outage_is_logged_once(caplog: pytest.LogCaptureFixture, monke
     assert [
         record.getMessage().partition(":")[0]
         for record in caplog.records
-        if record.name == "node.observability.tracing"
+        if record.name == "node.server.observability.tracing"
     ] == [
         "cannot reach the trace collector",
         "the trace collector has recovered",

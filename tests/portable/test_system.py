@@ -14,11 +14,12 @@ import trio
 from api.limits import listener
 from consensus.network import system as sockets
 from node import cli
-from node.errors import LocalClusterError
-from node.local import demo_lock, fault_port, fault_socket, faults
-from node.native import build as native_build
-from node.native import loader, toolchain
-from node.runtime import log_file, processes
+from node.host.errors import LocalClusterError
+from node.host.native import build as native_build
+from node.host.native import loader, toolchain
+from node.host.runtime import log_file, processes
+from node.ops.local import faults
+from node.server.up_hooks import demo_lock, fault_port, fault_socket
 from qaexchange import poller
 from storage import files, system
 from storage.errors import DirectoryInUse
@@ -140,7 +141,7 @@ def test_a_log_rotates_twice_while_the_parent_holds_its_first_file(tmp_path):
     path = tmp_path / "node.log"
     code = """
 import os, pathlib, sys
-from node.runtime import log_file
+from node.host.runtime import log_file
 log_file.BYTES_MAX = 1
 os.path.samestat = lambda a, b: a.st_ino == b.st_ino  # Wine forgets the device of a renamed file
 for text in (b"first", b"second"):

@@ -14,7 +14,7 @@ import trio
 from websockets.sync.client import connect
 
 from qaexchange import NewOrder, TrioClient
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 from tests.portable.up import WAIT_S, Folder, wait_until
 
 pytestmark = pytest.mark.timeout(900)

@@ -11,10 +11,10 @@ from contextlib import contextmanager, suppress
 import psutil
 
 from api.settings import PASSWORD_COST_MIN
-from node.config import default
-from node.config.loader import tables_of
-from node.config.writer import to_toml
-from node.local.cluster import loopback_nodes
+from node.host.config import default
+from node.host.config.loader import tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import loopback_nodes
 from qaexchange import SyncClient
 
 WAIT_S = 300  # under Wine on a busy machine, one process takes a minute to start

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from node.live.hours import trading_day
-from node.live.tracker import Tracker
+from node.prices.live.hours import trading_day
+from node.prices.live.tracker import Tracker
 from node.recordings.columns import CTP_TITLES
 from node.recordings.reader import open_recording
 from qaexchange.live import LiveTick
 from tests.install.test_live import follow_a_playback
-from tests.node.live.test_ticks import followed
+from tests.node.prices.live.test_ticks import followed
 from tests.recordings.conftest import recording
 
 pytestmark = pytest.mark.integration

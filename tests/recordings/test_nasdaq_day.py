@@ -19,11 +19,11 @@ from node.exchange.events import (
 )
 from node.exchange.machine import Machine
 from node.exchange.types import CancelReason, Direction
-from node.lobster import BUY, SELL, Cancel, CheckBook, Level, Place, Reduce, Step, read_day
-from node.replay.accounts import AccountAllocator
-from node.replay.checker import Hit, RebuiltBook, ReplayChecker, Tally
-from node.replay.direct import CommandBuilder, setup_commands
-from node.replay.instrument import INSTRUMENT_ID
+from node.ops.lobster import BUY, SELL, Cancel, CheckBook, Level, Place, Reduce, Step, read_day
+from node.ops.replay.accounts import AccountAllocator
+from node.ops.replay.checker import Hit, RebuiltBook, ReplayChecker, Tally
+from node.ops.replay.direct import CommandBuilder, setup_commands
+from node.ops.replay.instrument import INSTRUMENT_ID
 
 ENTRY_COMMANDS = 512
 

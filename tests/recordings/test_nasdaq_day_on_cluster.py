@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from node.cli import main
-from node.lobster import open_day
-from node.local.cluster import LocalCluster
-from node.replay import instrument
-from node.replay.accounts import AccountAllocator
-from node.replay.run import Outcome, Replay
-from node.replay.sessions import open_sessions
+from node.ops.lobster import open_day
+from node.ops.local.cluster import LocalCluster
+from node.ops.replay import instrument
+from node.ops.replay.accounts import AccountAllocator
+from node.ops.replay.run import Outcome, Replay
+from node.ops.replay.sessions import open_sessions
 from tests.raft_timings import RELAXED_TIMINGS
 
 EVENTS = 3_000

@@ -1,8 +1,7 @@
 """One sample value of every format that is stored on disk or sent between nodes.
 
 `record` saves the bytes that a release writes for them, and `test_formats.py` checks all later code against those
-bytes. Run as a program, this file prints them. It imports nothing from the tests, so that it also runs with older
-releases.
+bytes. Run as a program, this file prints them.
 
 Commands, events and the exchange state are recorded separately.
 """
@@ -23,22 +22,22 @@ import msgspec
 
 from api.identity import node_tokens
 from api.identity.tokens import TokenKeys, Tokens
-from consensus import membership
 from consensus.log import entry, hard_state
 from consensus.log.hard_state import HardState
 from consensus.log.journal import Journal
 from consensus.log.log_records import Base, LogEntryRecord
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from consensus.network import wire
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.network.wire import Frame, Hello
 from consensus.ports import FormerMember, Member
 from node.backup.archive import FORMAT_FILE, FormatFile, Manifest, MemberDigest, Packer, open_archive
-from node.config.loader import ClusterConfig, load_config
 from node.exchange.identity.users import User
 from node.history import repair_source
-from node.runtime import entropy
-from node.security import disk_identity, sealing, secrets
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.runtime import entropy
+from node.host.security import disk_identity, sealing, secrets
 from qaexchange.bodies import packed
 from qaexchange.bodies.receipts import Receipt
 from storage.archive import Archive, Day

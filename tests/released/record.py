@@ -34,12 +34,12 @@ from typing import get_args
 
 import msgspec
 
-from node.config import schema as config_schema
 from node.exchange import commands, events
 from node.exchange.machine import Machine
 from node.history.rows import Recorder
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.host.config import schema as config_schema
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import history
 from storage.release import RELEASE
 from tests.node.exchange.stream import run

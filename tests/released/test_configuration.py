@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from chaos import released
-from node.config.loader import config_of
-from node.errors import ConfigError
+from chaos.lab import released
+from node.host.config.loader import config_of
+from node.host.errors import ConfigError
 
 NODE = '[cluster]\nid = "t"\n[[nodes]]\nname = "n1"\nraft = "127.0.0.1:7101"\napi = "127.0.0.1:8101"\n'
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from consensus import membership
+from consensus.members import membership
 from consensus.network import peer_admission, protocols
 from consensus.network.peer_admission import PeerInfo
 from consensus.ports import Member
-from node.security import disk_identity, secrets
+from node.host.security import disk_identity, secrets
 from storage import archive, snapshot_store
 from storage.added_fields import added_field
 from storage.errors import LaterFormat

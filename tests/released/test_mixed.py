@@ -21,13 +21,13 @@ from typing import Any
 import pytest
 import trio
 
-from chaos import released
-from node.config.loader import load_config
-from node.config.writer import to_toml
+from chaos.lab import released
 from node.exchange.levels.rules import NEWEST
-from node.local.cluster import Launch, LocalCluster, free_ports
-from node.observability.cluster_status import Overview, StatusPoller
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import load_config
+from node.host.config.writer import to_toml
+from node.host.security.secrets import ADMIN_USERNAME
+from node.host.status.cluster_status import Overview, StatusPoller
+from node.ops.local.cluster import Launch, LocalCluster, free_ports
 from qaexchange import ClientError, NewOrder, TrioClient
 from qaexchange.admin import SettlementPrice
 from tests.api.client.real import until

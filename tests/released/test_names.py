@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos import released
+from chaos.lab import released
 from tests.released import interfaces, names, signatures, surface
 
 ROOT = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos import released
+from chaos.lab import released
 from qaexchange import NewOrder, Receipt, SocketSettings, admin
 
 CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"

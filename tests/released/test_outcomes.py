@@ -26,7 +26,7 @@ from api.ws import pipeline
 from api.ws.document import PATH as PROTOCOL
 from api.ws.messages import ErrorMessage
 from api.ws.session import Session
-from chaos import released
+from chaos.lab import released
 from consensus.errors import NotLeader
 from consensus.ports import EntryCallback
 from node.exchange.commands import PlaceOrder, RevokeTokens

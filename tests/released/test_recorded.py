@@ -14,7 +14,7 @@ from node.exchange.codec import encode_command
 from node.exchange.commands import AdvanceClock, RaiseRules
 from node.exchange.levels.rules import LEVELS, NEWEST, Rules
 from node.exchange.machine import Machine
-from node.messages.catalogue import SENTENCES
+from node.views.messages.catalogue import SENTENCES
 from tests.released.record import Recorded, replay, vocabulary
 
 RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/vocabulary.json"))

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaos import released
+from chaos.lab import released
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import order
 

@@ -1,6 +1,6 @@
 """Turns the events of a log entry into FIX execution reports, and queues each for the sessions that must get it.
 
-Every node does this for every order of a FIX user. This module is compiled (`node.native`). Values that only pass
+Every node does this for every order of a FIX user. This module is compiled (`node.host.native`). Values that only pass
 through it are typed as `Any`, which saves the compiled code from converting them.
 """
 

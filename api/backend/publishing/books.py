@@ -37,8 +37,8 @@ from node.exchange.events import (
 )
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from qaexchange.bodies.announcements import Announcement
 
 # Events that change an instrument's terms or its daily statistics.

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
-from api.audit_origin import address_in
+from api.audit.origin import address_in
 from api.backend.publishing.notices import AccountNotices
 from api.backend.values import Changed
 from api.render import admin as admin_views

@@ -1,6 +1,6 @@
 """Distributes each applied log entry to the subscribers of private events, market data and other updates.
 
-`node.state_machine` calls `publish` after each apply, on every node and from the start of the log, even without
+`node.server.state_machine` calls `publish` after each apply, on every node and from the start of the log, even without
 listeners, because stream sequence numbers are derived from the log. The cost is then O(events).
 """
 
@@ -28,9 +28,9 @@ from node.exchange.events import (
     UserStatusChanged,
 )
 from node.exchange.machine import Machine
-from node.market.candles import Candles
-from node.market.quotes import Quotes
-from node.market.summary import EntrySummary
+from node.views.candles import Candles
+from node.views.quotes import Quotes
+from node.views.summary import EntrySummary
 
 log = logging.getLogger(__name__)
 

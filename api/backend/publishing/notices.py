@@ -41,7 +41,7 @@ from node.exchange.types import (
     MarginScope,
     RiskLevel,
 )
-from node.messages.render import chinese, english
+from node.views.messages.render import chinese, english
 from qaexchange.bodies.events import NoticeEvent
 
 KEPT_PER_USER: Final = 20

@@ -17,7 +17,7 @@ older events are only counted (`count_before`), which saves a third of the start
 
 Order and account events are kept as `SavedOrders` and `SavedAccount`, and are built only when a client reads them. A
 stream without listeners, as on every follower, therefore costs little more than counting, and can still be resumed
-after a failover. This module is compiled (`node.native`).
+after a failover. This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations

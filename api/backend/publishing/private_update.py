@@ -1,5 +1,5 @@
 """One user's private events from one log entry, as listeners receive them. This module is compiled
-(`node.native`).
+(`node.host.native`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Compact copies of the accounts that a log entry changed, from which their private events are built on demand.
 
-Every node keeps these copies for clients that resume. This module is compiled (`node.native`), which makes each copy a
-single object, without an object for each number.
+Every node keeps these copies for clients that resume. This module is compiled (`node.host.native`), which makes each
+copy a single object, without an object for each number.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Every node keeps these copies for clients that resume, so they are stored as bytes and not as one object per order. The
 bytes are the `ORDER` records of a `packed_events` message, which the leader sends as they are. This module is compiled
-(`node.native`).
+(`node.host.native`).
 """
 
 from __future__ import annotations

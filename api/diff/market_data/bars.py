@@ -1,4 +1,4 @@
-"""Bars of any duration, aggregated from the exchange's shorter bars (`node.market.candles`) or from trades.
+"""Bars of any duration, aggregated from the exchange's shorter bars (`node.views.candles`) or from trades.
 
 Intraday bars are aligned to the Unix epoch and never span two trading days. Longer bars consist of whole trading days,
 and weeks start on Monday. An interval without trades has no bar. A bar's `id` counts from the instrument's first bar,
@@ -21,7 +21,7 @@ from api.limits.chunking import render_in_chunks
 from api.render.objects import money
 from api.schemas.encoding import encode
 from node.exchange.trading_day.calendar import SHANGHAI_SECONDS, day_number, moment
-from node.market.candles import DAY, PERIODS, SECOND_NS, Bar
+from node.views.candles import DAY, PERIODS, SECOND_NS, Bar
 
 HELD_MAX: Final = 10_000  # maximum number of bars in one chart
 TRADES: Final = 0  # base period of bars that are built from trades, such as 5 s bars

@@ -23,7 +23,7 @@ from api.diff.shared_state import SharedState
 from api.limits import request_cost
 from api.sockets.feed import Feed, FeedKey
 from api.sockets.market import Market as Feeds
-from node.market.candles import DAY, SECOND_NS
+from node.views.candles import DAY, SECOND_NS
 
 LOADED_MIN: Final = 500  # minimum number of bars that a feed loads, so that later charts can reuse it
 INSTRUMENTS_MAX: Final = 10  # per chart

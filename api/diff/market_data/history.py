@@ -14,7 +14,7 @@ from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.queries.history_pages import rows_of
 from node.exchange.types import MONEY_SCALE
-from node.market.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
+from node.views.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
 
 IDS_PER_DAY: Final = 10**7  # more than a series has rows in a day
 SPLITS_MAX: Final = 32  # settlements within one bar's interval that a search by time allows for

@@ -24,7 +24,7 @@ from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
 from api.sockets.feed import Feed, FeedKey
 from node.exchange.types import MONEY_SCALE
-from node.market.candles import Bar
+from node.views.candles import Bar
 
 
 class IndexQuoteFeed(QuoteFeed):

@@ -16,7 +16,7 @@ from api.diff.push_scheduler import PushScheduler
 from api.limits.chunking import render_in_chunks
 from api.sockets.feed import FeedKey
 from api.sockets.klines import KlineFeed
-from node.market.candles import CLOCK_PERIODS, Bar
+from node.views.candles import CLOCK_PERIODS, Bar
 
 
 def chart_key(seconds: int) -> FeedKey:

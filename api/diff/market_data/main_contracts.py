@@ -18,7 +18,7 @@ from api.diff.market_data.continuous import MAIN_PREFIX
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.push_scheduler import PushScheduler
 from api.sockets.feed import FeedKey
-from consensus.ticks import next_tick
+from consensus.loop.ticks import next_tick
 
 PREFIX: Final = MAIN_PREFIX
 KEY: Final[FeedKey] = ("diff.main", 0)

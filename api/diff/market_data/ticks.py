@@ -23,7 +23,7 @@ from api.render.objects import average, money, price
 from api.schemas.encoding import encode
 from api.sockets.feed import Feed, FeedKey
 from node.exchange.types import MONEY_SCALE
-from node.market.quote_types import Day
+from node.views.quote_types import Day
 
 KEY: Final[FeedKey] = ("diff.tick", 0)
 _COLUMNS: Final = (

@@ -19,7 +19,7 @@ from node.exchange.identity.logins import check_known
 from node.exchange.machine import Machine
 from node.exchange.markets import generator
 from node.exchange.markets.generator_state import LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY, Scenario
-from node.generator.profile import Profile, by_expiry, draw_seed, of_product
+from node.prices.generator.profile import Profile, by_expiry, draw_seed, of_product
 
 VIEW: Final = any_of(P.VIEW_INSTRUMENTS)
 CONTROL: Final = any_of(P.MODIFY_INSTRUMENT)

@@ -18,7 +18,7 @@ from node.exchange.commands import Command, DelistInstrument, ModifyInstrument, 
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import can_replace, checked_terms, holders
 from node.exchange.rejects import Refused
-from node.messages.render import english
+from node.views.messages.render import english
 
 VIEW: Final = any_of(P.VIEW_INSTRUMENTS)
 CREATE: Final = any_of(P.CREATE_INSTRUMENT)

@@ -33,7 +33,7 @@ from node.exchange.machine import Machine
 from node.exchange.messages import Message
 from node.exchange.trading_day import scheduled_terms, sessions, settlement
 from node.exchange.trading_day.mark_to_market import end_reason
-from node.messages.render import english
+from node.views.messages.render import english
 
 SETTLE: Final = any_of(P.SET_SETTLEMENT_PRICE, P.EXECUTE_SETTLEMENT)
 MODIFY: Final = any_of(P.MODIFY_INSTRUMENT)

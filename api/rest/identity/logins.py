@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.audit_origin import split_origin
+from api.audit.origin import split_origin
 from api.commands.trading import check_rules
 from api.errors import PERMISSION_DENIED, ApiError, Refused
 from api.identity import api_keys, password_reset

@@ -1,4 +1,4 @@
-{{/* The pod of a Job in node/kubernetes. The argument is a list: the chart's context, and the Job's name. */}}
+{{/* The pod of a Job in node/ops/kubernetes. The argument is a list: the chart's context, and the Job's name. */}}
 {{- define "qaexchange.jobPod" -}}
 {{- $job := index . 1 -}}
 {{- with index . 0 -}}
@@ -26,7 +26,7 @@ spec:
   containers:
     - name: {{ $job }}
       {{- include "qaexchange.container" . | nindent 6 }}
-      command: [python, -m, node.kubernetes, {{ $job }}, /run/release/release.json]
+      command: [python, -m, node.ops.kubernetes, {{ $job }}, /run/release/release.json]
       terminationMessagePolicy: FallbackToLogsOnError
       resources: {{ toJson (.Values.jobs).resources }}
       volumeMounts:

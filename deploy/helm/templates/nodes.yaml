@@ -112,7 +112,7 @@ spec:
             - {name: bundles, mountPath: /run/bundles, readOnly: true}
             - {name: bundle, mountPath: /run/bundle}
         {{- if not .Values.paused }}
-        # Lets the first volume of each node start a new exchange (node/kubernetes/permit.py).
+        # Lets the first volume of each node start a new exchange (node/ops/kubernetes/permit.py).
         - name: permit
           {{- include "qaexchange.container" . | nindent 10 }}
           command:
@@ -122,7 +122,7 @@ spec:
               umask 077
               node="n$((${POD_NAME##*-} + 1))"
               if [ -e "/run/forming/$node" ]; then
-                exec python -m node.kubernetes permit {{ $name }}-forming "$node"
+                exec python -m node.ops.kubernetes permit {{ $name }}-forming "$node"
               fi
           workingDir: /var/lib/qaexchange
           env:

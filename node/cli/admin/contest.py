@@ -17,9 +17,9 @@ from node.cli.output import Rows
 from node.cli.prompts import confirm
 from node.cli.spreadsheet import TableError, encoding_note
 from node.cli.subcommands import group, subcommand
-from node.console.screen import say
-from node.runtime import entropy
-from node.security import private_files
+from node.host.runtime import entropy
+from node.host.security import private_files
+from node.host.terminal.screen import say
 from qaexchange import ClientError, SyncClient
 from qaexchange.bodies.contests import Contest, Entrant, Roster
 from storage.times import time_ns

@@ -16,7 +16,7 @@ from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
 from node.cli.output import format_value
 from node.cli.subcommands import Reason, RequestId, group, subcommand
-from node.console.screen import say
+from node.host.terminal.screen import say
 from qaexchange import SyncClient
 from qaexchange.bodies.admin.corrections import CashAdjusted, LiquidationCalledOff, OrdersCancelled, Relisted
 from qaexchange.bodies.admin.trade_corrections import SettlementCorrection, TradeBust

@@ -20,7 +20,7 @@ from node.cli.subcommands import pages
 from node.exchange.levels.rules import LEVELS, NEWEST
 from node.exchange.machine import Machine
 from node.exchange.types import FUNDS_FLOWS_KEPT
-from node.runtime import entropy
+from node.host.runtime import entropy
 from qaexchange import RateLimited, Rejected, SyncClient
 from qaexchange.admin import UserRow
 

@@ -13,9 +13,9 @@ from typing import Final
 from api.identity.normalization import canonical_name
 from node.cli.admin.import_rows import Account, ImportUser
 from node.cli.credentials import state_dir
-from node.errors import SecretsError
-from node.runtime import entropy
-from node.security import private_files
+from node.host.errors import SecretsError
+from node.host.runtime import entropy
+from node.host.security import private_files
 from qaexchange import SyncClient
 
 REMARK: Final = "first deposit, from a table"

@@ -8,7 +8,7 @@ import typer
 from rich.console import Group, RenderableType
 
 from node.cli.subcommands import PAGE_SIZE, Limit, MoneyArgument, group, pages, subcommand
-from node.console.tables import Columns
+from node.host.terminal.tables import Columns
 from qaexchange import SyncClient
 from qaexchange.admin import FundPage, RiskLevel
 

@@ -12,7 +12,7 @@ from node.cli.admin.previews import AccountLimit, DryRun, settlement_preview
 from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
 from node.cli.subcommands import Limit, pages, subcommand
-from node.console.screen import say
+from node.host.terminal.screen import say
 from qaexchange import ClientError, SyncClient
 from qaexchange.admin import Settlement, SettlementPrice
 from qaexchange.bodies.admin.previews import SettlementPreview

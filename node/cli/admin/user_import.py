@@ -18,9 +18,9 @@ from node.cli.admin.import_rows import ImportUser, read_users
 from node.cli.cluster import RequestFailed
 from node.cli.output import Rows
 from node.cli.spreadsheet import as_text, encoding_note
-from node.console.screen import say
-from node.runtime import entropy
-from node.security import private_files
+from node.host.runtime import entropy
+from node.host.security import private_files
+from node.host.terminal.screen import say
 from qaexchange import ClientError, SyncClient
 
 PERMISSIONS: Final = frozenset(("CreateUser", "OpenAccount", "DepositWithdraw"))

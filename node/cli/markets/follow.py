@@ -14,7 +14,7 @@ from api.schemas.live import SILENCE_S, SILENCE_S_MAX
 from node.cli import credentials
 from node.cli.options import AsOption, ConfigOption
 from node.cli.subcommands import group
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 
 app = group("")
 
@@ -69,9 +69,9 @@ def follow(
     user: AsOption = None,
 ) -> None:
     """Play live prices from a CTP market data front until Ctrl-C. It opens no trading connection."""
-    from node.live.ctp_feed import CtpFeed, FeedLogin, load_api
-    from node.live.follower import LiveMarket
-    from node.runtime import logs
+    from node.host.runtime import logs
+    from node.prices.live.ctp_feed import CtpFeed, FeedLogin, load_api
+    from node.prices.live.follower import LiveMarket
 
     for address in front:
         if not _FRONT.fullmatch(address):

@@ -12,7 +12,7 @@ from rich.text import Text
 
 from node.cli.numbers import decimal
 from node.cli.subcommands import group, subcommand
-from node.console.tables import Columns
+from node.host.terminal.tables import Columns
 from qaexchange import SyncClient
 from qaexchange.bodies.admin.generator import GeneratorScenario, GeneratorStatus
 from qaexchange.calls import ScenarioKind

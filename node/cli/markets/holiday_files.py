@@ -11,8 +11,8 @@ from typing import Any, Final
 from api.tables.dates import DATE, Dates, not_a_date
 from api.tables.holidays import BYTES_MAX, read_holidays
 from api.tables.problems import Unreadable
-from node.console.screen import say
-from node.runtime.text_files import text_of
+from node.host.runtime.text_files import text_of
+from node.host.terminal.screen import say
 
 PROBLEMS_SHOWN_MAX: Final = 50
 

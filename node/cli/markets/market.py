@@ -15,13 +15,13 @@ from rich.console import RenderableType
 
 from node.cli.admin.previews import AccountLimit, DryRun, change_preview
 from node.cli.cluster import RequestFailed
+from node.cli.console.playback_line import describe
 from node.cli.markets import follow, generator, holiday_files, market_files, market_fit, market_import, playback
 from node.cli.numbers import decimal
 from node.cli.output import format_value, title
 from node.cli.subcommands import Limit, Reason, group, subcommand
 from node.cli.trading.live_book import LiveBook, book_table
-from node.console.playback_line import describe
-from node.console.tables import Columns
+from node.host.terminal.tables import Columns
 from node.terms.products import shipped
 from qaexchange import SyncClient
 from qaexchange.admin import HolidaysAdded, Phase

@@ -16,13 +16,13 @@ import typer
 from api.schemas.encoding import encode
 from node.cli.markets.read_options import with_read_options
 from node.cli.subcommands import group
-from node.console.screen import console
-from node.console.tables import Columns
 from node.exchange.types import MONEY_SCALE
+from node.host.runtime.plain_text import plain
+from node.host.terminal.screen import console
+from node.host.terminal.tables import Columns
 from node.recordings.model import Day, period_name
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
-from node.runtime.plain_text import plain
 
 if TYPE_CHECKING:
     from node.recordings.reader import Progress, Recording

@@ -17,10 +17,10 @@ from node.cli.markets.market_files import Files, read_files
 from node.cli.markets.read_options import with_read_options
 from node.cli.options import AsOption, ConfigOption
 from node.cli.subcommands import group
-from node.console.screen import console
-from node.console.tables import Columns
-from node.generator import fit as fitting
-from node.generator.statistics import COMPARED, Statistics, TooShort, measure
+from node.host.terminal.screen import console
+from node.host.terminal.tables import Columns
+from node.prices.generator import fit as fitting
+from node.prices.generator.statistics import COMPARED, Statistics, TooShort, measure
 from node.recordings.errors import RecordingError
 from node.recordings.model import Contract
 from node.recordings.options import ReadOptions

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from node.cli.cluster import RequestFailed
+from node.cli.console.playback_line import describe
 from node.cli.durations import duration_seconds
 from node.cli.markets.market_files import Files, findings, progress_bar, read_files
 from node.cli.markets.read_options import with_read_options
 from node.cli.subcommands import group, subcommand
-from node.console.playback_line import describe
 from node.exchange.markets.playback_state import SPEED_MAX, SPEED_SCALE, STEP_NS_MAX
 from node.exchange.types import MONEY_SCALE
 from node.recordings.model import Day
@@ -24,7 +24,7 @@ from qaexchange import SyncClient
 from qaexchange.bodies.admin.playback import Playback
 
 if TYPE_CHECKING:
-    from node.playback.packing import Target
+    from node.prices.playback.packing import Target
 
 app = group("")
 
@@ -92,9 +92,9 @@ def play(
     ] = False,
 ) -> Playback:
     """Play recorded ticks or bars as orders on the running exchange, adding any contracts that it does not list."""
-    from node.playback.disguise import Disguise
-    from node.playback.packing import Packer
-    from node.playback.resolution import playable
+    from node.prices.playback.disguise import Disguise
+    from node.prices.playback.packing import Packer
+    from node.prices.playback.resolution import playable
 
     status = client.playback()
     recorded_time = status.recorded_time
@@ -127,7 +127,7 @@ def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[st
     Prices are shifted by whole ticks to the instrument's previous settlement price, unless they already fit the
     instrument's tick size and price limits.
     """
-    from node.playback.packing import Target
+    from node.prices.playback.packing import Target
 
     first_days = {day.contract.instrument_id: day for day in reversed(days)}
     if on is not None and len(first_days) > 1:

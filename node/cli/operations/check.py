@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from node.cli.cluster import fetch_overview
-from node.config.loader import ClusterConfig, NodeConfig, check_config, find_config
-from node.console.screen import console, say
-from node.console.tables import Columns
-from node.install import preflight
-from node.security import secrets
+from node.host.config.loader import ClusterConfig, NodeConfig, check_config, find_config
+from node.host.security import secrets
+from node.host.terminal.screen import console, say
+from node.host.terminal.tables import Columns
+from node.ops.install import preflight
 
 EXIT_BAD_CONFIG: Final = 2  # the same status as `serve`
 

@@ -295,7 +295,7 @@ def up(
 ) -> None:
     """Run the whole cluster on this machine, with a simulated market and a live status table, until Ctrl-C."""
     from node.cli.operations.up import run
-    from node.local.layout import Layout
+    from node.ops.local.layout import Layout
 
     layout = Layout(nodes, port)
     more, recording = context.args if context is not None else [], None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import typer
 
-from node.native import build as native_build
+from node.host.native import build as native_build
 
 
 def run() -> None:

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import msgspec
 
-from node.console.screen import print_json, say
-from node.doctor.diagnose import examine
-from node.doctor.growth import describe
+from node.host.terminal.screen import print_json, say
+from node.ops.doctor.diagnose import examine
+from node.ops.doctor.growth import describe
 
 
 def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import typer
 
-from node.config import default as config_default
-from node.config.loader import SECRETS_DIR, ClusterConfig, find_config, load_config
-from node.errors import IdentityError
-from node.security import certificates, disk_identity, sealing, secrets
+from node.host.config import default as config_default
+from node.host.config.loader import SECRETS_DIR, ClusterConfig, find_config, load_config
+from node.host.errors import IdentityError
+from node.host.security import certificates, disk_identity, sealing, secrets
 
 if TYPE_CHECKING:
-    from node.local.layout import Layout
+    from node.ops.local.layout import Layout
 
 
 def run(path: Path | None, node: str | None = None) -> None:

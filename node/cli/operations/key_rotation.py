@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from math import ceil
 
-from node.config.loader import ClusterConfig
-from node.observability.cluster_status import Overview, PollResult
-from node.security.secrets import SigningKeys, load_signing_keys
+from node.host.config.loader import ClusterConfig
+from node.host.security.secrets import SigningKeys, load_signing_keys
+from node.host.status.cluster_status import Overview, PollResult
 
 
 def blockers(config: ClusterConfig, overview: Overview, now_s: float) -> list[str]:

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.config.loader import ClusterConfig
-from node.errors import IdentityError
-from node.observability.cluster_status import look_once
-from node.security import certificates, disk_identity
-from node.security.disk_identity import has_started
+from node.host.config.loader import ClusterConfig
+from node.host.errors import IdentityError
+from node.host.security import certificates, disk_identity
+from node.host.security.disk_identity import has_started
+from node.host.status.cluster_status import look_once
 
 STATUS_TIMEOUT_S: Final = 2.0
 

@@ -10,16 +10,16 @@ from pathlib import Path
 import typer
 
 from node.cli.cluster import fetch_overview
-from node.config.loader import AUTHORITY, ClusterConfig, NodeConfig, config_of, find_config, load_config
-from node.console.screen import console
-from node.errors import ConfigError, OperatorError, SecretsError
-from node.install import bundle as bundles
-from node.install import hosts as machines
-from node.install import join as install_join
-from node.install import replaced_config
-from node.observability.cluster_status import Overview
-from node.runtime.text_files import text_of
-from node.security import certificates, disk_identity, secrets
+from node.host.config.loader import AUTHORITY, ClusterConfig, NodeConfig, config_of, find_config, load_config
+from node.host.errors import ConfigError, OperatorError, SecretsError
+from node.host.runtime.text_files import text_of
+from node.host.security import certificates, disk_identity, secrets
+from node.host.status.cluster_status import Overview
+from node.host.terminal.screen import console
+from node.ops.install import bundle as bundles
+from node.ops.install import hosts as machines
+from node.ops.install import join as install_join
+from node.ops.install import replaced_config
 
 
 class CannotJoin(OperatorError):
@@ -70,7 +70,7 @@ def _print_copy_command(path: Path, host: str) -> None:
 
 
 def _show_ports(nodes: tuple[NodeConfig, ...]) -> None:
-    from node.console.tables import Columns
+    from node.host.terminal.tables import Columns
 
     rows = []
     for node in nodes:

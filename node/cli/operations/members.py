@@ -17,12 +17,12 @@ from consensus.ports import Member
 from node.cli import cluster
 from node.cli.credentials import connected
 from node.cli.operations import local_disk
-from node.config.loader import ClusterConfig, load_config
-from node.console.screen import console, print_json
-from node.install.replaced_config import is_replaced_at_start
-from node.observability.cluster_status import MemberView, NodeView, sync_status
-from node.security import client_tls
-from node.tasks.health.member_versions import MemberVersions
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security import client_tls
+from node.host.status.cluster_status import MemberView, NodeView, sync_status
+from node.host.terminal.screen import console, print_json
+from node.ops.install.replaced_config import is_replaced_at_start
+from node.server.tasks.health.member_versions import MemberVersions
 from qaexchange.errors import ClientError
 
 POLL_S: Final = 0.5
@@ -41,7 +41,7 @@ def show(path: Path | None, *, as_json: bool) -> None:
         body = {"version": view.membership_version, "quorum": view.quorum_text, "members": view.members}
         print_json(msgspec.json.format(msgspec.json.encode(body), indent=2))
         return
-    from node.console.tables import Columns
+    from node.host.terminal.tables import Columns
 
     typer.echo(f"membership {view.membership_version}")
     rows = []

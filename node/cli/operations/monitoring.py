@@ -8,10 +8,10 @@ from typing import Annotated
 import typer
 
 from node.cli.options import ConfigOption
-from node.config.loader import load_config
-from node.console.screen import say
-from node.observability import monitoring_files
-from node.observability.prometheus_config import AUTHORITY
+from node.host.config.loader import load_config
+from node.host.terminal.screen import say
+from node.ops.monitoring import monitoring_files
+from node.ops.monitoring.prometheus_config import AUTHORITY
 
 app = typer.Typer(
     add_completion=False,

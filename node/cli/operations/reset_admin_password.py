@@ -13,10 +13,10 @@ from api.identity.node_keys import NodeKeys
 from api.identity.tokens import TokenKeys
 from node.cli import cluster, credentials
 from node.cli.cluster import RequestFailed
-from node.config.loader import ClusterConfig, load_config
-from node.errors import SecretsError
-from node.observability.cluster_status import explain
-from node.security import disk_identity, secrets, token_key
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.errors import SecretsError
+from node.host.security import disk_identity, secrets, token_key
+from node.host.status.cluster_status import explain
 from qaexchange import Unauthenticated
 from qaexchange.models import Login
 from qaexchange.operation import write

@@ -9,10 +9,10 @@ import typer
 
 from node.cli.cluster import RequestFailed, fetch_overview
 from node.cli.operations.key_rotation import blockers, shared_key_users
-from node.config.loader import load_config
-from node.install.replaced_config import refuse_temporary_edit
-from node.security import certificates
-from node.security.secrets import retire, rotate
+from node.host.config.loader import load_config
+from node.host.security import certificates
+from node.host.security.secrets import retire, rotate
+from node.ops.install.replaced_config import refuse_temporary_edit
 
 
 def run(path: Path | None, *, force: bool, links: bool, retires: bool) -> None:

@@ -8,14 +8,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from node import open_files
-from node.config import linux_only
-from node.config.loader import ClusterConfig, load_config
-from node.errors import ConfigError
-from node.native import fallback
-from node.runtime import log_file, logs
-from node.runtime import parent_watch as lifelines
-from node.security import disk_identity
+from node.host import open_files
+from node.host.config import linux_only
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.errors import ConfigError
+from node.host.native import fallback
+from node.host.runtime import log_file, logs
+from node.host.runtime import parent_watch as lifelines
+from node.host.security import disk_identity
 
 log = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ def run(path: Path | None, name: str | None, *, lifeline: bool, form_without: Se
         lifelines.exit_with_parent()
         log_file.start_rotation(config.log_path(node.name))
     open_files.raise_limit(config)
-    from node.app import run_node
+    from node.server.app import run_node
 
     return run_node(config, node.name)
 

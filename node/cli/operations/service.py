@@ -8,12 +8,12 @@ from typing import Annotated
 import typer
 
 from node.cli.options import ConfigOption
-from node.config.loader import load_config
-from node.console.screen import say
-from node.install import systemd_unit
-from node.native import build as native_build
-from node.native import loader as native_loader
-from node.security import disk_identity
+from node.host.config.loader import load_config
+from node.host.native import build as native_build
+from node.host.native import loader as native_loader
+from node.host.security import disk_identity
+from node.host.terminal.screen import say
+from node.ops.install import systemd_unit
 
 app = typer.Typer(
     add_completion=False, help="Run nodes as systemd services: install, show, uninstall.", no_args_is_help=True

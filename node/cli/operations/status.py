@@ -7,13 +7,13 @@ from pathlib import Path
 
 import msgspec
 
+from node.cli.console.backups_line import backups_line
 from node.cli.saved_logins import any_saved
-from node.config.loader import ClusterConfig, load_config
-from node.console.backups_line import backups_line
-from node.console.screen import console, print_json, say
-from node.errors import SecretsError
-from node.observability import leader_changes
-from node.observability.cluster_status import NodeView, Overview, config_warnings, explain, look_once, releases
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.errors import SecretsError
+from node.host.status import leader_changes
+from node.host.status.cluster_status import NodeView, Overview, config_warnings, explain, look_once, releases
+from node.host.terminal.screen import console, print_json, say
 
 
 class NodeStatus(msgspec.Struct, frozen=True):
@@ -53,7 +53,7 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
     if as_json:
         print_json(msgspec.json.format(msgspec.json.encode(describe(config, overview)), indent=2))
     else:
-        from node.console.cluster_table import status_panel
+        from node.cli.console.cluster_table import status_panel
 
         console().print(status_panel(overview))
         if _is_halted(overview):

@@ -8,8 +8,8 @@ from typing import Final
 import typer
 
 from node.cli.credentials import chosen_url, connected
-from node.config.loader import ClusterConfig, load_config
-from node.observability.cluster_status import look_once
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.status.cluster_status import look_once
 
 LOOK_S: Final = 1.0
 

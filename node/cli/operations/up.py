@@ -23,24 +23,25 @@ from rich.live import Live
 
 from api import built_pages
 from api.settings import SecondFactor
+from node.cli.console.cluster_table import live_panel, notes, plain_line
+from node.cli.console.elections_line import RecentElections
+from node.cli.console.playback_line import PlaybackWatcher
 from node.cli.operations import init
-from node.config import linux_only
-from node.config.loader import CLASSROOM, ENVIRONMENT, LOCAL_FILE, ClusterConfig, NodeConfig, find_config
-from node.console.cluster_table import live_panel, notes, plain_line
-from node.console.elections_line import RecentElections
-from node.console.playback_line import PlaybackWatcher
 from node.exchange.levels.rules import LEVELS
-from node.local import ctp_front, demo_lock, fault_socket, faults, node_faults
-from node.local.classroom import EVERY_INTERFACE, network_addresses
-from node.local.cluster import Launch, LocalCluster, LocalClusterError, check_free, describe_exit
-from node.local.demo import DemoTraders
-from node.local.layout import Layout, port_range
-from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
-from node.observability.cluster_status import Overview, StatusPoller, compilation_status, config_warnings
-from node.playback import opening
-from node.runtime import logs, processes
-from node.runtime.clock import SystemClock
-from node.security import api_tls, certificates, disk_identity, sealing, secrets
+from node.host.config import linux_only
+from node.host.config.loader import CLASSROOM, ENVIRONMENT, LOCAL_FILE, ClusterConfig, NodeConfig, find_config
+from node.host.runtime import logs, processes
+from node.host.runtime.clock import SystemClock
+from node.host.security import api_tls, certificates, disk_identity, sealing, secrets
+from node.host.status.cluster_status import Overview, StatusPoller, compilation_status, config_warnings
+from node.ops.local import ctp_front, faults
+from node.ops.local.classroom import EVERY_INTERFACE, network_addresses
+from node.ops.local.cluster import Launch, LocalCluster, LocalClusterError, check_free, describe_exit
+from node.ops.local.demo import DemoTraders
+from node.ops.local.layout import Layout, port_range
+from node.ops.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
+from node.prices.playback import opening
+from node.server.up_hooks import demo_lock, fault_socket, node_faults
 from qaexchange.output_queue import OUTPUT
 from storage import system
 

@@ -20,13 +20,15 @@ from api.rest.admin.playback import speed_units
 from node.cli.markets.market_files import findings, progress_bar, read_files
 from node.cli.markets.playback import name_of, parse_speed
 from node.cli.markets.read_options import with_read_options
-from node.config.loader import ClusterConfig, find_config, load_config
-from node.errors import OperatorError
 from node.exchange.commands import Command
-from node.local.cluster import check_free
-from node.playback import opening
-from node.playback.disguise import Disguise
-from node.playback.exchanges import (
+from node.host.config.loader import ClusterConfig, find_config, load_config
+from node.host.errors import OperatorError
+from node.host.runtime import processes
+from node.host.security import disk_identity
+from node.ops.local.cluster import check_free
+from node.prices.playback import opening
+from node.prices.playback.disguise import Disguise
+from node.prices.playback.exchanges import (
     PlayedExchange,
     candidates,
     directory_name,
@@ -34,15 +36,13 @@ from node.playback.exchanges import (
     fingerprint_of,
     save_fingerprint,
 )
-from node.playback.files import Manifest, decode
-from node.playback.packing import Packer
-from node.playback.resolution import playable
-from node.playback.store import Store
+from node.prices.playback.files import Manifest, decode
+from node.prices.playback.packing import Packer
+from node.prices.playback.resolution import playable
+from node.prices.playback.store import Store
 from node.recordings.imports import bar_commands, tick_commands
 from node.recordings.model import DAILY, Day
 from node.recordings.options import ReadOptions
-from node.runtime import processes
-from node.security import disk_identity
 
 DATA_DIR: Final = "QAEXCHANGE_DATA_DIR"
 LISTED_MAX: Final = 10

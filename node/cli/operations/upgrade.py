@@ -14,10 +14,10 @@ from node.backup.rehearsal import rehearse as replayed
 from node.backup.sources import open_source
 from node.cli import cluster
 from node.cli.credentials import connected
-from node.config.loader import load_config
-from node.console.screen import print_json
 from node.exchange.levels.rules import LEVELS
-from node.observability.cluster_status import Overview, explain, releases
+from node.host.config.loader import load_config
+from node.host.status.cluster_status import Overview, explain, releases
+from node.host.terminal.screen import print_json
 
 LINES_MAX: Final = 20  # per kind of difference in text output; JSON has more
 

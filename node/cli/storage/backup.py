@@ -15,8 +15,8 @@ from node.backup.archive import BackupError, Manifest, open_archive
 from node.cli import cluster
 from node.cli.cluster import RequestFailed
 from node.cli.credentials import connected
-from node.config.loader import load_config
-from node.observability.cluster_status import Overview
+from node.host.config.loader import load_config
+from node.host.status.cluster_status import Overview
 from storage import system
 from storage.files import sync_directory
 

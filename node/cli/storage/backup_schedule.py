@@ -18,15 +18,15 @@ from node.backup.owners import Owners, choose
 from node.backup.point_in_time import shown
 from node.backup.stores import S3, Store, StoredBackup, backups_in, fetch, fingerprint, open_store
 from node.cli.durations import duration_seconds
-from node.config.loader import ClusterConfig, config_of, find_config, load_config
-from node.config.writer import with_table
-from node.console.screen import console, print_json
-from node.console.tables import Columns
-from node.errors import OperatorError, SecretsError
-from node.install import bundle, replaced_config
-from node.observability.cluster_status import NodeView, look_once
-from node.runtime.text_files import text_of
-from node.security import owners
+from node.host.config.loader import ClusterConfig, config_of, find_config, load_config
+from node.host.config.writer import with_table
+from node.host.errors import OperatorError, SecretsError
+from node.host.runtime.text_files import text_of
+from node.host.security import owners
+from node.host.status.cluster_status import NodeView, look_once
+from node.host.terminal.screen import console, print_json
+from node.host.terminal.tables import Columns
+from node.ops.install import bundle, replaced_config
 from storage.files import replace
 
 SHOWN: Final = 20

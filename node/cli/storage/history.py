@@ -6,8 +6,8 @@ from pathlib import Path
 
 import typer
 
-from node.errors import OperatorError
 from node.history.store import ARCHIVE, DIRECTORY, quarantine
+from node.host.errors import OperatorError
 from storage.archive import INVENTORY
 from storage.engine import inspection
 from storage.engine.manifest import Missing

@@ -13,9 +13,9 @@ from typing import Final
 import typer
 
 from node.cli.storage.history import HistoryError
-from node.console.screen import console
-from node.console.tables import Columns
 from node.history.store import ARCHIVE, DIRECTORY
+from node.host.terminal.screen import console
+from node.host.terminal.tables import Columns
 from storage import pruning
 from storage.archive import INVENTORY, Archive
 from storage.errors import StorageError

@@ -1,4 +1,4 @@
-"""`qaexchange reject-command`: make stopped nodes reject a command that raises an exception (`node.rescue`)."""
+"""`qaexchange reject-command`: make stopped nodes reject a command that raises an exception (`node.backup.rescue`)."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from api.identity.redaction import describe_redacted
 from consensus.log.journal import Journal
 from consensus.log.recovery import LOG_DIRECTORY
 from consensus.log.rewrite import rewrite_log
+from node.backup.rescue.blocklist import Blocklist
+from node.backup.rescue.search import Repair, RescueError, find_repairs
 from node.backup.sources import open_source
 from node.cli import cluster
 from node.cli.prompts import confirm
-from node.config.loader import ClusterConfig, load_config
-from node.console.screen import say
-from node.doctor.nodes import has_started
-from node.native import fallback, loader
-from node.rescue.blocklist import Blocklist
-from node.rescue.search import Repair, RescueError, find_repairs
-from node.security import disk_identity
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.native import fallback, loader
+from node.host.security import disk_identity
+from node.host.terminal.screen import say
+from node.ops.doctor.nodes import has_started
 from storage.errors import DirectoryInUse, StorageError
 
 SHOWN_MAX = 400  # characters of a command

@@ -31,10 +31,10 @@ from node.backup.point_in_time import (
 from node.backup.sources import BackupSource, Source, open_source
 from node.backup.stores import open_store
 from node.cli.operations.machines import write_bundles
-from node.config.loader import SECRETS_DIR, ClusterConfig, load_config
-from node.errors import SecretsError
-from node.runtime.clock import SystemClock
-from node.runtime.processes import shell_command
+from node.host.config.loader import SECRETS_DIR, ClusterConfig, load_config
+from node.host.errors import SecretsError
+from node.host.runtime.clock import SystemClock
+from node.host.runtime.processes import shell_command
 
 GAPS_SHOWN: Final = 5
 

@@ -16,10 +16,10 @@ from node.backup.archive import BackupError
 from node.backup.rebuild import Rebuilt, rebuild
 from node.backup.sources import open_source
 from node.cli.options import RewindSection
-from node.config.loader import load_config
-from node.console.screen import console, print_json, say
-from node.console.tables import Columns
 from node.exchange.machine import Machine
+from node.host.config.loader import load_config
+from node.host.terminal.screen import console, print_json, say
+from node.host.terminal.tables import Columns
 
 
 def _accounts(machine: Machine) -> Iterator[dict[str, Any]]:

@@ -10,8 +10,8 @@ import typer
 from node.backup.archive import BackupError
 from node.backup.rebuild import Rebuilt, rebuild
 from node.backup.sources import BackupSource, NodeSource, open_source
-from node.console.screen import print_json
 from node.exchange import invariants
+from node.host.terminal.screen import print_json
 from storage.errors import StorageError
 
 

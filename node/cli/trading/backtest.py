@@ -26,11 +26,11 @@ from node.cli.trading.strategy_options import (
     assignments,
     strategy_errors,
 )
-from node.console.screen import console
-from node.console.tables import Columns
-from node.errors import OperatorError
+from node.host.errors import OperatorError
+from node.host.runtime.plain_text import plain
+from node.host.terminal.screen import console
+from node.host.terminal.tables import Columns
 from node.recordings.options import ReadOptions
-from node.runtime.plain_text import plain
 
 app = typer.Typer(add_completion=False)
 

@@ -12,7 +12,7 @@ import typer
 
 from api.ctp.errors import SetupError
 from node.cli.options import AsOption, ConfigOption
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 
 app = typer.Typer(
     add_completion=False, no_args_is_help=True, help="Let unmodified CTP programs trade on this exchange."

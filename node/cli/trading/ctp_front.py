@@ -19,11 +19,11 @@ import typer
 from api.ctp.front.server import FILES_NEEDED, Front
 from api.ctp.front.settings import FrontSettings
 from api.ctp.library import launch
-from node import open_files
 from node.cli import credentials
-from node.errors import OperatorError
-from node.local.classroom import loopback_alias
-from node.runtime import logs, processes
+from node.host import open_files
+from node.host.errors import OperatorError
+from node.host.runtime import logs, processes
+from node.ops.local.classroom import loopback_alias
 from qaexchange import SyncClient, TrioClient
 
 LOOPBACK: Final = "127.0.0.1"

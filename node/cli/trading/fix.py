@@ -10,9 +10,9 @@ import typer
 
 from api.fix.logon import COMP_ID_MAX, EXCHANGE_ID
 from api.fix.schedule import END_TIME, START_TIME
-from node.config.loader import ClusterConfig, load_config
-from node.errors import ConfigError
-from node.security import client_tls
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.errors import ConfigError
+from node.host.security import client_tls
 
 TARGETS: Final = {"": EXCHANGE_ID, "own": f"{EXCHANGE_ID}-COPY", "all": f"{EXCHANGE_ID}-COPY-ALL"}
 _SETTINGS: Final = """\

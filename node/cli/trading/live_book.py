@@ -17,8 +17,8 @@ from rich.text import Text
 
 from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
-from node.console.screen import console, print_json
-from node.console.tables import Columns
+from node.host.terminal.screen import console, print_json
+from node.host.terminal.tables import Columns
 from qaexchange import Orderbook, SyncClient
 from qaexchange.codec import encode
 

@@ -12,8 +12,8 @@ from node.cli import credentials
 from node.cli.cluster import RequestFailed
 from node.cli.credentials import ask_password
 from node.cli.output import show
-from node.config.loader import load_config
-from node.errors import SecretsError
+from node.host.config.loader import load_config
+from node.host.errors import SecretsError
 from qaexchange import Forbidden, Unauthenticated
 
 

@@ -23,7 +23,7 @@ from node.cli.trading.order_options import (
     PriceOption,
     SideArgument,
 )
-from node.console.screen import say
+from node.host.terminal.screen import say
 from qaexchange import Modify, NewOrder, SyncClient
 from qaexchange.models import ConditionalOffset, TimeCondition
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from node.cli.credentials import connected
 from node.cli.output import show
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 
 TIMEOUT_MARGIN_S: Final = 10.0  # added to the query's own time limit
 

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 import typer
 
-from node.errors import ConfigError, OperatorError
+from node.host.errors import ConfigError, OperatorError
 from qaexchange import ClientError
 from qaexchange.strategy import StrategyError
 

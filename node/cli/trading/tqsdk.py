@@ -11,11 +11,11 @@ import typer
 
 from node.cli import credentials
 from node.cli.cluster import RequestFailed
-from node.config.loader import ClusterConfig, load_config
-from node.local.demo import demo_secret, password_of
-from node.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
-from node.local.tqsdk_settings import variables
-from node.runtime import logs
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.runtime import logs
+from node.ops.local.demo import demo_secret, password_of
+from node.ops.local.leader_proxy import LOOPBACK, LocalLeaderProxy, port_of
+from node.ops.local.tqsdk_settings import variables
 from qaexchange import Conflict, Forbidden, SyncClient
 
 TRADER: Final = "tqsdk"  # default user name

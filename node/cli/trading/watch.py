@@ -17,7 +17,7 @@ import typer
 from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
 from node.cli.subcommands import subcommand
-from node.console.screen import print_json, say
+from node.host.terminal.screen import print_json, say
 from qaexchange import (
     AccountEvent,
     OrderEvent,

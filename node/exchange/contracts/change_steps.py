@@ -3,7 +3,7 @@
 The command checks everything, and sets the new terms or prices. The holders then follow, one account at a time. What
 happens to an account depends on no other account, so the result is that of a change in one piece. AdvanceClock
 commands continue the work, and nothing else runs until it ends. The leader makes other commands wait for that
-(`node.tasks.market.held_orders`).
+(`node.server.tasks.market.held_orders`).
 """
 
 from __future__ import annotations

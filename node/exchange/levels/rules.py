@@ -134,7 +134,7 @@ class Rules(NamedTuple):
     derives_prices: bool = False  # instruments without a trade get a settlement price (`settlement_prices`)
     has_brackets: bool = False  # PlaceBracketOrder and AttachBracket (`brackets`)
     closes_all: bool = False  # conditional orders may use `conditionals.CLOSEALL`
-    trailing_ticks: bool = False  # every book change appears in a snapshot within half a second (`node.market.quotes`)
+    trailing_ticks: bool = False  # every book change appears in a snapshot within half a second (`node.views.quotes`)
     expires_overdue: bool = False  # a settlement also expires instruments whose last day it skips
     expiry_closes: bool = False  # an expired position ends with a closing trade (ExpiryClosed)
     stops_follow_lots: bool = False  # settlement turns a pending CLOSETODAY into a close of earlier days' lots

@@ -1,7 +1,7 @@
 """Commands that start, stop and configure the generator of simulated market data (RULES.md, generated-market).
 
 They change only settings. The leader reads the settings, generates market snapshots and proposes them as commands
-(`node.tasks.market.generator`).
+(`node.server.tasks.market.generator`).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Says who sets an instrument's prices. This module is compiled (`node.native`)."""
+"""Says who sets an instrument's prices. This module is compiled (`node.host.native`)."""
 
 from __future__ import annotations
 

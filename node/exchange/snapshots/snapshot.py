@@ -1,8 +1,8 @@
 """Serialises the whole state to a byte stream and restores it.
 
 The stream is canonical: machines that applied the same log, or were restored from it, write the same bytes. It is
-written row by row from the live state without a copy, so no entry may be applied meanwhile (`node.snapshots.writer`
-forks).
+written row by row from the live state without a copy, so no entry may be applied meanwhile
+(`node.history.snapshots.writer` forks).
 
 Each row is an array that starts with a tag. The header comes first, then each section's rows, then a trailer with the
 row counts. The rules level determines the sections and columns (`snapshot_versions`).

@@ -11,7 +11,7 @@ from typing import Any
 
 import trio
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from qaexchange import Direction, NewOrder, Order, TimeCondition, TrioClient
 
 CU = "SHFE.cu2701"

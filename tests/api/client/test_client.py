@@ -20,7 +20,7 @@ from node.exchange.commands import AdvanceClock
 from node.exchange.contracts.product_changes import PRODUCT_TERMS
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import Role
-from node.playback.packing import Packer
+from node.prices.playback.packing import Packer
 from node.recordings.model import Contract, Day, Snapshot
 from qaexchange import Modify, NewOrder, TrioClient
 from qaexchange.errors import ClientError

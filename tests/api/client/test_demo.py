@@ -10,10 +10,18 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.config.loader import DemoConfig
-from node.errors import SecretsError
-from node.local import demo
-from node.local.demo import LATENCIES_KEPT, LOTS_HELD_MAX, DemoStats, DemoTraders, demo_secret, password_of, run_demo
+from node.host.config.loader import DemoConfig
+from node.host.errors import SecretsError
+from node.ops.local import demo
+from node.ops.local.demo import (
+    LATENCIES_KEPT,
+    LOTS_HELD_MAX,
+    DemoStats,
+    DemoTraders,
+    demo_secret,
+    password_of,
+    run_demo,
+)
 from qaexchange import TrioClient
 from tests.api.client.real import CU, running, until
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from node.market.tape import ACCOUNT_FILLS_MAX
+from node.views.tape import ACCOUNT_FILLS_MAX
 from qaexchange import errors
 from qaexchange.strategy import Fill, Strategy, StrategyError, Tick, live
 

@@ -10,7 +10,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from qaexchange import (
     BadRequest,
     Cancel,

@@ -19,7 +19,7 @@ from api.ctp.library import launch
 from benchmarks.ctp_program import Callback, Program
 from node.exchange.commands import PlaceOrder, SettleDay
 from node.exchange.types import Role, TimeCondition
-from node.local import leader_proxy
+from node.ops.local import leader_proxy
 from qaexchange import TrioClient
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import COPPER, PASSWORD, Exchange, Node

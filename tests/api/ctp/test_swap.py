@@ -20,7 +20,7 @@ from typer.testing import CliRunner
 from api.ctp.errors import SetupError
 from api.ctp.library import build, swap
 from node.cli.trading.ctp import app
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from tests.api.ctp.desk import Client, Desk
 from tests.api.ctp.stand_ins import FACTORIES, blank_dll, elf, pe, wrapper
 from tests.api.exchange import PASSWORD

@@ -15,7 +15,8 @@ import trio
 from api.ctp.front import server
 from node.exchange.commands import SetUserStatus
 from node.exchange.types import UserStatus
-from node.local import ctp_front, ctp_port
+from node.ops.local import ctp_front
+from node.server.up_hooks import ctp_port
 from tests.api.ctp.desk import Desk
 
 pytestmark = pytest.mark.integration

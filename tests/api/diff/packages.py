@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from node.cli.trading.tqsdk import VENDOR_GUARD
-from node.local.tqsdk_settings import variables
+from node.ops.local.tqsdk_settings import variables
 from tests.install.pythons import ENVIRON, environment, install
 
 PROGRAMS = Path(__file__).parent / "programs"

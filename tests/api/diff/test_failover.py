@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
-from node.local.leader_proxy import LocalLeaderProxy
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.leader_proxy import LocalLeaderProxy
 from qaexchange import NewOrder, TrioClient
 from tests.api.diff.client import Client
 from tests.api.diff.packages import PYTHON_VERSIONS, javascript, python, run

@@ -19,9 +19,9 @@ from api.diff.market_data.quotes import QuoteFeed
 from api.diff.peek_reader import is_peek
 from api.diff.push_scheduler import PushScheduler
 from api.server import services_for
-from node.config.loader import load_config
 from node.exchange.commands import PlaceOrder
-from node.security import certificates, client_tls
+from node.host.config.loader import load_config
+from node.host.security import certificates, client_tls
 from tests.api.exchange import COPPER, Node, exchange
 from tests.api.http.test_tls import CLUSTER, shown
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from qaexchange import TrioClient
 from tests.api.diff.packages import PYTHON_VERSIONS, python, run
 from tests.api.exchange import COPPER, PASSWORD

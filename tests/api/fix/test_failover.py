@@ -19,10 +19,10 @@ from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import AdvanceFixSession, OpenFixSession, PlaceOrder, RaiseRules, RegisterUser
 from node.exchange.levels.rules import LEVELS
 from node.exchange.machine import Machine
-from node.market.candles import Candles
-from node.market.quotes import Quotes
-from node.market.tape import Tape
-from node.snapshots import views
+from node.history.snapshots import views
+from node.views.candles import Candles
+from node.views.quotes import Quotes
+from node.views.tape import Tape
 from tests.api.client.real import until
 from tests.api.exchange import COPPER, Node, exchange
 from tests.api.fix.peer import Peer, sell

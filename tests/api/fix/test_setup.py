@@ -12,9 +12,9 @@ import trio
 
 from chaos.workload.fix_initiator import Initiator, Received
 from node.cli.trading.fix import settings
-from node.errors import ConfigError
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.security import api_tls, client_tls
+from node.host.errors import ConfigError
+from node.host.security import api_tls, client_tls
+from node.ops.local.cluster import LocalCluster, loopback_nodes
 from tests.api.client.real import until
 from tests.api.exchange import Node, client, exchange
 from tests.api.fix.peer import Peer

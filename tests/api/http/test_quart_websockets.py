@@ -16,8 +16,8 @@ from api.sockets.asgi import AsgiConnection
 from api.sockets.connection import FRAGMENTS_MAX
 from api.sockets.direct import DirectConnection
 from api.ws.endpoint import protocols
-from node import api_worker
-from node.config.loader import ConfigError, load_config
+from node.host.config.loader import ConfigError, load_config
+from node.server import api_worker
 from tests.api.exchange import Node, exchange
 from tests.api.http.test_tls import CLUSTER
 from tests.api.sockets import Trader

@@ -19,9 +19,9 @@ from api.http import tls
 from api.identity import node_tokens
 from api.rest import docs
 from consensus.ports import Member
-from node.config.loader import ClusterConfig, load_config
 from node.history.repair import HistoryRepairer
-from node.security import api_tls, certificates, client_tls
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security import api_tls, certificates, client_tls
 from qaexchange import NewOrder, SyncClient, TrioClient
 from qaexchange.attempts import tls_problem
 from tests.api.exchange import COPPER, KEYS, Exchange, Node, exchange, order

@@ -10,8 +10,8 @@ import trio
 from websockets.trio.client import connect
 
 from api.workers import pool
-from node.config.loader import load_config
-from node.security import api_tls, certificates, client_tls
+from node.host.config.loader import load_config
+from node.host.security import api_tls, certificates, client_tls
 from tests.api.exchange import Node, exchange, order
 from tests.api.http.test_server import answer, opened
 from tests.api.http.test_tls import CLUSTER, dial

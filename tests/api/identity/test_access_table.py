@@ -13,7 +13,7 @@ import pytest
 from websockets.trio.client import connect
 
 from api import rest
-from api.audit_trail import AuditTrail
+from api.audit.trail import AuditTrail
 from api.backend.fix.streams import Scope
 from api.backend.requests import AnyRow
 from api.ctp.front.trader import TraderSession

@@ -17,12 +17,12 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult, LoginPassword
 
 from api.identity import attempt_limits, password_reset
-from api.mail import Mailer
+from api.identity.mail import Mailer
 from api.settings import MailSettings
 from node.exchange import rejects
 from node.exchange.commands import RegisterUser
 from node.exchange.types import Role
-from node.local.ports import free_ports
+from node.ops.local.ports import free_ports
 from tests.api.exchange import PASSWORD, Node, client, exchange
 from tests.api.identity.test_login_policy import ELSEWHERE, log_in, register
 
@@ -85,7 +85,7 @@ async def post(
     mailbox: tuple[Mailbox, int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[tuple[Node, Mailbox]]:
     box, port = mailbox
-    monkeypatch.setattr("api.mail.RETRY_DELAYS_S", (0.01,))
+    monkeypatch.setattr("api.identity.mail.RETRY_DELAYS_S", (0.01,))
     settings = MailSettings(
         host="127.0.0.1", port=port, tls="none", user="exchange", sender="exchange@example.com", pages=PAGES
     )
@@ -212,7 +212,7 @@ async def test_a_mail_that_waits_for_its_retry_does_not_delay_others(
     post: tuple[Node, Mailbox], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, box = post
-    monkeypatch.setattr("api.mail.RETRY_DELAYS_S", (3_600,))
+    monkeypatch.setattr("api.identity.mail.RETRY_DELAYS_S", (3_600,))
     for address in ("later@example.com", "ada@example.com"):
         node.context.process.mailer.send(address, "subject", "text")
     assert (await box.next())["To"] == "ada@example.com"

@@ -12,8 +12,8 @@ from api.limits.defaults import METRICS_S
 from api.monitoring import prometheus
 from api.queries.risk_warnings import RiskWarnings
 from node.exchange.types import Role
-from node.observability.meters import MARK_EVERY_NS, EntryMeter
-from node.runtime.clock import SystemClock
+from node.host.runtime.clock import SystemClock
+from node.server.observability.meters import MARK_EVERY_NS, EntryMeter
 from tests.api.exchange import Node, client, exchange, order
 
 

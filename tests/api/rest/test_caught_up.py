@@ -7,7 +7,7 @@ import threading
 import pytest
 import trio
 
-from consensus.transport import Transport
+from consensus.protocol.transport import Transport
 from tests.api.exchange import client, exchange
 
 pytestmark = pytest.mark.integration

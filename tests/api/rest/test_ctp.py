@@ -14,7 +14,7 @@ import httpx
 import pytest
 import trio
 
-from api import ctp_downloads
+from api.ctp import downloads as ctp_downloads
 from api.ctp.errors import SetupError
 from api.ctp.interface import table
 from api.ctp.library import build, downloads
@@ -102,5 +102,5 @@ async def test_errors_say_what_to_do_and_a_failed_build_waits(
 
 @pytest.mark.integration
 def test_a_node_starts_without_the_ctp_package() -> None:
-    script = "import sys, node.app, api.rest; assert 'api.ctp' not in sys.modules"
+    script = "import sys, node.server.app, api.rest; assert 'api.ctp' not in sys.modules"
     subprocess.run([sys.executable, "-c", script], check=True)

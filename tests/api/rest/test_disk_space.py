@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.config.schema import DiskConfig
-from node.tasks.health import disk_space
+from node.host.config.schema import DiskConfig
+from node.server.tasks.health import disk_space
 from tests.api.diff.client import Client
 from tests.api.exchange import Node, client, exchange, order
 from tests.api.sockets import Trader
@@ -74,7 +74,9 @@ async def test_a_filling_disk_gives_a_warning_before_orders_stop(node: Node, cap
             await trio.sleep(0.3)  # /metrics is cached briefly
             metrics = (await http.get("/metrics")).text
             assert f"qaexchange_disk_low {low:.1f}\n" in metrics and f"qaexchange_disk_full {full:.1f}\n" in metrics
-    reported = [record.getMessage() for record in caplog.records if record.name == "node.tasks.health.disk_space"]
+    reported = [
+        record.getMessage() for record in caplog.records if record.name == "node.server.tasks.health.disk_space"
+    ]
     assert "orders are rejected below 256 MiB" in reported[0] and "too little to accept orders" in reported[1]
     assert "disk space has recovered" in reported[-1]
 

@@ -17,7 +17,7 @@ from api.render import objects as render
 from api.schemas.trading import INT64_MAX, PageQuery
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
-from node.market.tape import Fill, Tape
+from node.views.tape import Fill, Tape
 from tests.node.exchange.stream import run
 
 Pages = list[tuple[int, int]]

@@ -17,8 +17,8 @@ from node.backup.identity import exchange_of
 from node.backup.scheduler import BackupScheduler
 from node.backup.stores import DirectoryStore, backups_in, marker_of, name_of
 from node.backup.stream import BackupFailed
-from node.config.loader import load_config
 from node.exchange.commands import RegisterUser
+from node.host.config.loader import load_config
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.api.exchange import Exchange, exchange
 from tests.node.backup.exchanges import History

@@ -21,7 +21,7 @@ import pytest
 import trio
 
 from api.rest.pages import DIST
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from tests.raft_timings import RELAXED_TIMINGS
 
 REQUIRED = os.environ.get("QAEXCHANGE_PAGES") == "required"

@@ -12,7 +12,7 @@ import pytest
 import trio
 from playwright.sync_api import Locator, Page, expect
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from tests.api.web.conftest import COPPER, Market, call, order, page_opener
 from tests.api.web.test_trading import go
 from tests.raft_timings import RELAXED_TIMINGS

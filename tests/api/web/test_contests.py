@@ -13,7 +13,7 @@ import pytest
 import trio
 from playwright.sync_api import Page, Request, expect
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from tests.api.web.conftest import COPPER, Market, OpenPage, call, order, set_copper_price
 from tests.api.web.test_pages import check
 from tests.raft_timings import RELAXED_TIMINGS

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from api.ctp.library.binaries import examine
-from node.local import ctp_port
+from node.server.up_hooks import ctp_port
 from tests.api.ctp.stand_ins import elf, pe
 from tests.api.web.conftest import Market, OpenPage, call
 

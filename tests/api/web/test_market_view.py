@@ -14,7 +14,7 @@ import pytest
 import trio
 from playwright.sync_api import Page, expect
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 from tests.api.web.conftest import COPPER, Market, OpenPage, call
 from tests.api.web.test_pages import check
 

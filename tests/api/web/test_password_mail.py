@@ -9,8 +9,8 @@ import trio
 from aiosmtpd.controller import Controller
 from playwright.sync_api import expect
 
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from tests.api.identity.test_mail import Mailbox
 from tests.api.web.conftest import PASSWORD, Market, call, page_opener
 

@@ -8,7 +8,7 @@ import httpx
 import pytest
 import trio
 
-from node.security import client_tls
+from node.host.security import client_tls
 from tests.api.web.conftest import PASSWORD, TIMEOUT_MS, call
 from tests.deploy import nginx
 

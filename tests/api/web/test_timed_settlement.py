@@ -6,8 +6,8 @@ import pytest
 import trio
 from playwright.sync_api import expect
 
-from chaos import clocks
-from node.local.cluster import Launch, LocalCluster
+from chaos.lab import clocks
+from node.ops.local.cluster import Launch, LocalCluster
 from tests.api.web.conftest import COPPER, TIMEOUT_MS, Market, call, order, skip_or_fail
 from tests.raft_timings import RELAXED_TIMINGS
 

@@ -5,8 +5,8 @@ import pytest
 import trio
 from playwright.sync_api import expect
 
-from node.local.cluster import LocalCluster
-from node.security import client_tls
+from node.host.security import client_tls
+from node.ops.local.cluster import LocalCluster
 from tests.api.web.conftest import COPPER, PASSWORD, Market, call, order
 from tests.api.web.test_trading import go
 from tests.raft_timings import RELAXED_TIMINGS

@@ -17,11 +17,11 @@ from api.backend.local import LocalBackend
 from api.backend.queries import Admit
 from api.context import Monitoring
 from api.workers import pool as workers_pool
-from consensus.overload import WINDOW_MIN
-from node.config.loader import load_config
+from consensus.flow_control.overload import WINDOW_MIN
 from node.exchange.commands import AdvanceClock, RevokeTokens
-from node.observability.tracing import Span
-from node.security import api_tls, certificates, client_tls
+from node.host.config.loader import load_config
+from node.host.security import api_tls, certificates, client_tls
+from node.server.observability.tracing import Span
 from qaexchange import TrioClient
 from tests.api.backend.test_backend import BANKS, trade
 from tests.api.client.websocket.test_socket import socket as client_socket
@@ -46,7 +46,7 @@ def worker_pids() -> set[int]:
     found = set()
     for children in Path("/proc/self/task").glob("*/children"):
         for pid in map(int, children.read_text().split()):
-            if b"node.api_worker" in Path(f"/proc/{pid}/cmdline").read_bytes():
+            if b"node.server.api_worker" in Path(f"/proc/{pid}/cmdline").read_bytes():
                 found.add(pid)
     return found
 

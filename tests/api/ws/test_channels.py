@@ -19,7 +19,7 @@ from node.exchange.commands import (
     WithdrawAnnouncement,
 )
 from node.exchange.types import Role
-from node.market.candles import Bar
+from node.views.candles import Bar
 from tests.api.exchange import COPPER, INDEX_FUTURE, Node, client, conditional, order
 from tests.api.sockets import Trader
 

@@ -7,7 +7,7 @@ import pytest
 from api.backend.queries import BarsAreBehind, MarketSnapshotOf, OpenBar, TradingDay
 from api.sockets.klines import Klines
 from api.ws.channels import BarFeed
-from node.market.candles import DAY, Bar
+from node.views.candles import DAY, Bar
 
 MARCH_4_NS = 1_709_481_600 * 10**9  # midnight in Shanghai
 

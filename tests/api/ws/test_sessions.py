@@ -8,7 +8,7 @@ import pytest
 import trio
 from websockets.trio.client import connect
 
-from node.tasks.market.advance_clock import ClockAdvancer
+from node.server.tasks.market.advance_clock import ClockAdvancer
 from tests.api.exchange import Node, exchange, order
 from tests.api.sockets import Trader
 

@@ -23,8 +23,8 @@ from api.ws.private_events import to_broadcast
 from node.exchange.codec import encode_command
 from node.exchange.commands import CancelAll, Command, Deposit, OpenAccount, PlaceOrder, RegisterUser
 from node.exchange.machine import Machine
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from tests.api.exchange import COPPER, Node, exchange, order
 from tests.api.sockets import Trader
 from tests.node.exchange.driver import YUAN, copper

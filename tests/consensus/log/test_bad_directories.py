@@ -18,14 +18,14 @@ import pytest
 import trio
 
 from chaos.sim.machines import Chain
-from consensus import membership
 from consensus.config import ReplicaConfig
 from consensus.errors import Fatal
 from consensus.log import entry
 from consensus.log.journal import Journal
 from consensus.log.log_records import ENTRY, encode_entry
 from consensus.log.recovery import open_node
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from consensus.replica import Replica
 from storage import record, snapshot_store
 from storage.snapshot_store import SnapshotStore

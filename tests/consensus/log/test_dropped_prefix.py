@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from consensus import guards
 from consensus.errors import Fatal
 from consensus.log import entry
 from consensus.log.journal import Base, Journal
+from consensus.protocol import guards
 
 
 @pytest.fixture

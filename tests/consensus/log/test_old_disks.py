@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Any
 
 from chaos.sim.node import SimNode
-from consensus.lease import NEVER
+from consensus.leadership.lease import NEVER
 from consensus.log import entry
-from consensus.membership import mark
+from consensus.members.membership import mark
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.ports import Member
+from tests.consensus.leadership.test_leadership_transfer import handed_over
 from tests.consensus.manual_cluster import Simulation
-from tests.consensus.test_leadership_transfer import handed_over
-from tests.consensus.test_membership_changes import ask, calm, carry_out, commands, member, until, voters
+from tests.consensus.members.test_membership_changes import ask, calm, carry_out, commands, member, until, voters
 from tests.consensus.test_partitions import cut
 
 

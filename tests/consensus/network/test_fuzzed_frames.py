@@ -16,15 +16,15 @@ from pathlib import Path
 import pytest
 
 from chaos.sim.clock import virtual_time
-from consensus import membership
 from consensus.errors import Fatal
 from consensus.log import entry
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
+from consensus.monitoring.round_trips import Report
 from consensus.network import peer_admission, protocols, wire
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.network.wire import Hello, MalformedFrame, Message
 from consensus.ports import Member
-from consensus.round_trips import Report
 from storage.snapshot_store import Header, decode_header, encode_header
 from tests.consensus.manual_cluster import Simulation
 

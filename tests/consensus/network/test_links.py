@@ -20,7 +20,7 @@ from consensus.network import addresses, links, protocols, wire
 from consensus.network.links import Links
 from consensus.network.peer_admission import PeerInfo
 from consensus.network.wire import Hello
-from consensus.peers import Peer
+from consensus.protocol.peers import Peer
 from tests.consensus.cluster import members, until
 from tests.consensus.test_failures import replica
 from tests.consensus.unresponsive_peer import UnresponsivePeer

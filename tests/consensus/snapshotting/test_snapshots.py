@@ -13,13 +13,13 @@ import trio
 
 from chaos.sim.clock import virtual_time
 from chaos.sim.machines import Chain
-from consensus import membership
 from consensus.config import ReplicaConfig
 from consensus.core import Core
 from consensus.errors import Fatal
 from consensus.log import entry
 from consensus.log.journal import Base, Journal
-from consensus.membership import Membership
+from consensus.members import membership
+from consensus.members.membership import Membership
 from consensus.ports import Member
 from consensus.replica import Replica
 from consensus.snapshotting.snapshots import Snapshots, check, line_up

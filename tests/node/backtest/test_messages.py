@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from node.recordings.report import Report
 from qaexchange import Strategy
 from qaexchange.backtest import backtest, sweep

@@ -12,7 +12,7 @@ from datetime import datetime
 import pytest
 
 from node.backtest import cache
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from qaexchange import Strategy
 from qaexchange.backtest import backtest, sweep
 from qaexchange.strategy import StrategyError

@@ -13,11 +13,11 @@ import polars as pl
 import pytest
 
 from node.backtest import cache, markets, statistics
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from qaexchange.backtest import Data, ReadOptions, Result, backtest, sweep
 from qaexchange.strategy import Bar, DayPrices, Fill, Order, Strategy, StrategyError, Tick
-from tests.node.playback import ticks
-from tests.node.playback.ticks import HEADER, RUBBER
+from tests.node.prices.playback import ticks
+from tests.node.prices.playback.ticks import HEADER, RUBBER
 
 pytestmark = pytest.mark.integration
 

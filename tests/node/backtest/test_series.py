@@ -9,7 +9,7 @@ import polars as pl
 import pytest
 
 from node.backtest import cache
-from node.errors import OperatorError
+from node.host.errors import OperatorError
 from qaexchange import Strategy
 from qaexchange.backtest import Data, ReadOptions, backtest, sweep
 from tests.node.backtest.test_bar_fills import frame, minutes, run

@@ -7,8 +7,8 @@ import polars as pl
 import pytest
 
 from node.backtest import markets
-from node.config import default
-from node.errors import OperatorError
+from node.host.config import default
+from node.host.errors import OperatorError
 from qaexchange.backtest import Data, backtest, sweep
 from tests.node.backtest.test_bar_fills import CALM, frame, minutes
 from tests.node.backtest.test_rolls import START, Protected, months, trades

@@ -12,7 +12,7 @@ from consensus.log.log_records import LogEntryRecord
 from consensus.log.pinned_log import Applied
 from consensus.log.restore import create_data_directory
 from node.backup.rebuild import Rebuilt
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 from storage import parquet
 from storage.archive import Archive, Day
 from storage.engine.lsm import Lsm

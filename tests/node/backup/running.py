@@ -11,13 +11,13 @@ from consensus.ports import RemoveMember
 from node.backup.log_shipping import LogShipper
 from node.backup.scheduler import BackupScheduler
 from node.backup.stores import backups_in, open_store
-from node.config.loader import load_config
-from node.config.writer import with_table
 from node.exchange.commands import PlaceOrder
 from node.exchange.types import Direction, Offset
 from node.history import repair
 from node.history.archiver import Archiver
-from node.native import build
+from node.host.config.loader import load_config
+from node.host.config.writer import with_table
+from node.host.native import build
 from tests.monitoring.nodes import Disks, nodes
 from tests.raft_timings import RELAXED_TIMINGS
 

@@ -270,5 +270,7 @@ def test_a_slow_link_stores_a_part_that_takes_longer_than_the_timeout(scripted, 
 
 @pytest.mark.integration
 def test_a_node_without_a_bucket_does_not_load_botocore():
-    program = "import sys, node.app, node.backup.scheduler, node.backup.restore; sys.exit('botocore' in sys.modules)"
+    program = (
+        "import sys, node.server.app, node.backup.scheduler, node.backup.restore; sys.exit('botocore' in sys.modules)"
+    )
     assert subprocess.run([sys.executable, "-c", program]).returncode == 0

@@ -5,7 +5,7 @@ import pytest
 from node.backup import carried_secrets
 from node.cli import main
 from node.exchange.identity.credentials import SecondFactor
-from node.security import private_files, sealing, secrets
+from node.host.security import private_files, sealing, secrets
 from tests.node.backup.nodes import configure, records_of, write_node
 from tests.node.exchange.driver import Driver
 

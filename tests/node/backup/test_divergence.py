@@ -17,7 +17,7 @@ from node.backup.stores import open_store
 from node.cli import main
 from node.exchange.commands import RaiseRules
 from node.exchange.levels.rules import THIRTEEN
-from node.tasks.health.member_versions import MemberVersions
+from node.server.tasks.health.member_versions import MemberVersions
 from qaexchange import Reset, TrioClient
 from storage.archive import Day, digest_of
 from storage.engine.manifest import Missing

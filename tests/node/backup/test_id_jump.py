@@ -15,8 +15,8 @@ from node.exchange.events import TradeExecuted
 from node.exchange.levels.rules import LEVELS
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot_layouts
-from node.market.tape import Tape
-from node.runtime.clock import SystemClock
+from node.host.runtime.clock import SystemClock
+from node.views.tape import Tape
 from tests.node.backup.nodes import configure, records_of, write_node
 from tests.node.exchange.driver import Driver, copper, index_future, of
 

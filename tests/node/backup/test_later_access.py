@@ -20,13 +20,13 @@ from node.backup.rebuild import rebuild
 from node.backup.sources import open_source
 from node.backup.stores import marker_of, name_of, open_store
 from node.cli import main
-from node.config.loader import load_config
 from node.exchange import commands
 from node.exchange.codec import encode_command
 from node.exchange.events import CommandRejected
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.types import Role, UserStatus
+from node.host.config.loader import load_config
 from tests.node.backup.exchanges import MINUTE_NS, START_NS, History
 from tests.node.backup.nodes import TERM, configure, write_node
 from tests.node.backup.running import running_exchange

@@ -11,9 +11,9 @@ import trio
 from node.backup.rebuild import rebuild
 from node.backup.sources import open_source
 from node.cli import main
-from node.config.loader import load_config
 from node.exchange.commands import SettleDay
-from node.market.exchange_identity import identity_of
+from node.host.config.loader import load_config
+from node.views.exchange_identity import identity_of
 from storage.archive import Archive
 from storage.engine.lsm import Lsm
 from storage.history import BY_NAME

@@ -16,18 +16,18 @@ from consensus.log.journal import Journal
 from consensus.log.log_scan import scan_log
 from consensus.log.recovery import open_node
 from node.cli import main
-from node.config.loader import load_config
 from node.exchange.codec import encode_command
 from node.exchange.commands import RegisterUser
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
 from node.exchange.types import Role
-from node.install import preflight
-from node.market.candles import Candles
-from node.market.quotes import Quotes
-from node.market.tape import Tape
-from node.security import disk_identity, secrets
-from node.snapshots import views as snapshots_views
+from node.history.snapshots import views as snapshots_views
+from node.host.config.loader import load_config
+from node.host.security import disk_identity, secrets
+from node.ops.install import preflight
+from node.views.candles import Candles
+from node.views.quotes import Quotes
+from node.views.tape import Tape
 
 HASH = "$2b$12$" + "x" * 53
 CONFIG = """

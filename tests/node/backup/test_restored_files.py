@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from node.backup.rescue.blocklist import Blocklist
 from node.backup.restore import into_directory
 from node.backup.sources import open_source
 from node.exchange.codec import encode_command
 from node.exchange.commands import RegisterUser
 from node.exchange.levels.rules import LEVELS
-from node.playback import files, opening
-from node.rescue.blocklist import Blocklist
+from node.prices.playback import files, opening
 from storage.archive import Archive
 from tests.node.backup.nodes import records_of, write_node
 from tests.node.exchange.driver import MONDAY_NS, Driver, copper

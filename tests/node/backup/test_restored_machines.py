@@ -8,19 +8,19 @@ import pytest
 
 from consensus.log import entry
 from consensus.log.journal import Journal
-from consensus.membership import Membership
+from consensus.members.membership import Membership
 from consensus.ports import Member
 from node.cli import main
-from node.config.loader import load_config
-from node.config.writer import with_table
 from node.exchange.commands import RegisterUser
 from node.exchange.levels.rules import LEVELS
-from node.install import bundle, preflight
-from node.local.ports import free_ports
-from node.security import disk_identity, private_files, secrets
+from node.host.config.loader import load_config
+from node.host.config.writer import with_table
+from node.host.security import disk_identity, private_files, secrets
+from node.ops.install import bundle, preflight
+from node.ops.local.ports import free_ports
 from tests.node.backup.nodes import TERM, records_of, write_node
 from tests.node.exchange.driver import Driver
-from tests.node.install.test_bundles import tree
+from tests.node.ops.install.test_bundles import tree
 
 pytestmark = pytest.mark.integration
 

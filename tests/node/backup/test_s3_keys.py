@@ -11,7 +11,7 @@ import pytest
 
 from node.backup.bucket import Bucket
 from node.backup.s3_keys import Keys, KeySource
-from node.errors import SecretsError
+from node.host.errors import SecretsError
 from tests.scripted_http import Response, scripted_server
 
 VALID = {"access_key_id": "d", "secret_access_key": "e"}

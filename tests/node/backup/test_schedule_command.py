@@ -1,6 +1,6 @@
 """`backup schedule` edits `cluster.toml` however an editor has saved it."""
 
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 
 
 async def test_a_file_from_notepad_is_edited(config, command):

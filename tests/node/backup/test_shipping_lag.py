@@ -9,8 +9,8 @@ import trio
 
 from api.limits.defaults import METRICS_S
 from node.backup.shipping_lag import ShippingLag
-from node.console.backups_line import backups_line
-from node.observability.cluster_status import StatusPoller
+from node.cli.console.backups_line import backups_line
+from node.host.status.cluster_status import StatusPoller
 from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.node.backup.running import running_exchange
 from tests.node.backup.test_store_watch import refuse

@@ -26,7 +26,7 @@ from node.backup.stores import (
     open_store,
     orphaned_markers,
 )
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 from tests.s3_server import BUCKET, REGION, s3_server
 
 DAY_NS = 86_400 * 10**9

@@ -3,7 +3,7 @@
 import pytest
 
 from node.cli import main
-from node.config import default
+from node.host.config import default
 from qaexchange import OutcomeUnknown, SyncClient
 
 

@@ -16,13 +16,13 @@ import trio
 from consensus.ports import AddMember, Member
 from node.cli import main
 from node.cli.output import Rows, show
-from node.config.loader import load_config
 from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules, RecordLogin, SetCalendar, SetRoles
 from node.exchange.identity.users import LOGIN_FAILURES_FREE
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
-from node.security import disk_identity, private_files, secrets
-from node.security.secrets import Administrator
+from node.host.config.loader import load_config
+from node.host.security import disk_identity, private_files, secrets
+from node.host.security.secrets import Administrator
 from node.terms.products import shipped
 from qaexchange import Forbidden, SyncClient
 from tests.api.conftest import node  # noqa: F401 (a fixture)
@@ -303,7 +303,7 @@ async def test_values_are_not_cut_on_an_80_column_terminal(
     monkeypatch.delenv("COLUMNS")
     for command_line in command_lines[:-1]:
         with monkeypatch.context() as terminal:
-            terminal.setattr("node.console.screen._is_terminal", lambda stream: True)
+            terminal.setattr("node.host.terminal.screen._is_terminal", lambda stream: True)
             text = await typed(command_line)
         assert "…" not in text and max(map(len, text.splitlines())) <= 80, text
     assert "70,000" in await typed(command_lines[0])

@@ -21,8 +21,8 @@ from rich.text import Text
 from node.cli import main, root
 from node.cli.operations.up import serve_command
 from node.cli.root import COMMANDS
-from node.config.loader import load_config
-from node.local.ports import free_ports
+from node.host.config.loader import load_config
+from node.ops.local.ports import free_ports
 from storage.release import RELEASE
 
 
@@ -128,7 +128,7 @@ def test_restart_command_includes_non_default_settings(config_path, monkeypatch)
 # --- the lifeline ---------------------------------------------------------------------------------------------------
 
 CHILD = (
-    "from node.runtime import parent_watch; parent_watch.exit_with_parent(); "
+    "from node.host.runtime import parent_watch; parent_watch.exit_with_parent(); "
     "print('held', flush=True); import threading; threading.Event().wait()"
 )
 

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from node.cli import credentials
-from node.config.loader import load_config
+from node.host.config.loader import load_config
 from qaexchange import TrioClient, Unauthenticated
 from tests.api.client.test_token_renewal import HOUR_NS, alice  # noqa: F401
 from tests.api.exchange import PASSWORD

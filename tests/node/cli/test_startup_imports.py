@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.local.cluster import LocalCluster
+from node.ops.local.cluster import LocalCluster
 
 # Large packages that only some requests and commands need. They are imported on first use.
 HTTP_SERVER = {"hypercorn", "quart", "flask", "werkzeug", "jinja2"}
@@ -29,7 +29,7 @@ def test_node_starts_without_heavy_packages(tmp_path: Path) -> None:
     nowhere = str(tmp_path / "cluster.toml")
     found = loaded(
         f"from node.cli import main\nassert main(['serve', '--node', 'n1', '--config', {nowhere!r}]) == 2\n"
-        "import node.app"
+        "import node.server.app"
     )
     assert {"trio", "node", "consensus", "api", "storage"} <= found
     assert found & (HTTP_SERVER | HTTP_CLIENT | HISTORY | COMMAND_LINE | {"tomlkit"}) == set()

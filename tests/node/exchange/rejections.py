@@ -10,7 +10,7 @@ from node.exchange.limits.idempotency import IdempotencyKeys
 from node.exchange.limits.idempotency_eviction import KeyUsage
 from node.exchange.messages import decode
 from node.exchange.rejects import Reject
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.driver import Driver
 from tests.node.exchange.object_graph import flattened
 

@@ -100,7 +100,7 @@ def test_the_exchange_is_pure(path: Path) -> None:
         "import os",
         "from os import environ",
         "import sys",
-        "from node import app",
+        "from node.server import app",
         "from . import book",
         "x = 0.5",
         "x = 1e3",

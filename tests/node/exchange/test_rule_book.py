@@ -14,9 +14,9 @@ WITHOUT_SCENARIO = {
     "generated-market",  # tests/api/rest/admin/test_generator.py
     "history-import",  # test_history_import.py
     "k-lines",  # tests/node/history/test_rows.py
-    "live-prices",  # tests/node/live
+    "live-prices",  # tests/node/prices/live
     "main-contracts",  # test_main_contracts.py
-    "playback",  # tests/node/playback
+    "playback",  # tests/node/prices/playback
 }
 
 SECTIONS = dict(re.findall(r"^### (\S+)\n(.*?)(?=^##|\Z)", RULES.read_text("utf-8"), re.MULTILINE | re.DOTALL))

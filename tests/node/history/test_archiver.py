@@ -24,8 +24,8 @@ from node.exchange.machine import Machine
 from node.history.archiver import Archiver
 from node.history.query_pool import QueryPool
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import files
 from storage.archive import Archive, Day, digest_of
 from storage.engine.options import Options

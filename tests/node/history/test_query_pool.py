@@ -16,8 +16,8 @@ from api.ports import QueryLimits, QueryRefused, Requester
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryPool, QueryProcess
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import keys
 from storage.engine.options import Options
 from storage.history import ANNOUNCEMENTS, BY_NAME, TRADES

@@ -20,8 +20,8 @@ from node.exchange.machine import Machine
 from node.exchange.types import Role
 from node.history.repair import HistoryRepairer
 from node.history.store import History
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import history
 from storage.archive import Archive, Day, digest_of
 from storage.engine import manifest

@@ -16,8 +16,8 @@ from node.exchange.machine import Machine
 from node.exchange.types import OrderState, Phase
 from node.history.row_writer import Stored
 from node.history.rows import Recorder
-from node.market.candles import Candles
-from node.market.quotes import DEPTH, Quotes, top_of
+from node.views.candles import Candles
+from node.views.quotes import DEPTH, Quotes, top_of
 from storage import history, keys
 from storage.history import CORRECTIONS
 from storage.schema import Access, Table

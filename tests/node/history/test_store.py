@@ -13,8 +13,8 @@ from consensus.errors import Overloaded
 from node.exchange.machine import Machine
 from node.history import store
 from node.history.store import History, staggered_options
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from storage import history, keys
 from storage.engine.options import Options
 from tests.node.exchange.stream import Entries, run

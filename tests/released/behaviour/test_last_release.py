@@ -17,11 +17,11 @@ from fnmatch import fnmatchcase
 import pytest
 import trio
 
-from chaos import clocks, released
-from node.config.loader import load_config, tables_of
-from node.config.writer import to_toml
+from chaos.lab import clocks, released
 from node.exchange.levels.rules import NEWEST
-from node.local.cluster import Launch, LocalCluster, loopback_nodes
+from node.host.config.loader import load_config, tables_of
+from node.host.config.writer import to_toml
+from node.ops.local.cluster import Launch, LocalCluster, loopback_nodes
 from tests.raft_timings import RELAXED_TIMINGS
 from tests.released.behaviour import scenes
 from tests.released.behaviour.clients import TIMEOUT_S, Exchange

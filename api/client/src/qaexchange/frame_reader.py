@@ -3,7 +3,7 @@
 Nearly every frame is one complete message. This module extracts those much faster than `websockets` does. It passes all
 other frames (control frames, fragments, malformed ones) to the library, which reports any errors.
 
-This module is compiled in a node (`node.native`).
+This module is compiled in a node (`node.host.native`).
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ from qaexchange import _reserved
 
 _reserved.require_server("live prices")
 
-from node.live.follower import LiveMarket
-from node.live.ticks import LiveTick
+from node.prices.live.follower import LiveMarket
+from node.prices.live.ticks import LiveTick
 
 __all__ = ["LiveMarket", "LiveTick"]

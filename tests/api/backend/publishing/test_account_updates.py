@@ -15,8 +15,8 @@ from node.exchange.codec import encode_command
 from node.exchange.levels.rules import NEWEST, TWELVE
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures, lots
-from node.market.candles import Candles
-from node.market.quotes import Quotes
+from node.views.candles import Candles
+from node.views.quotes import Quotes
 from tests.node.exchange.driver import BUY, MONDAY_NS, OPEN, SELL, YUAN, copper, risk_parameters
 from tests.node.exchange.stream.mixed import MixedStream, small_budgets
 

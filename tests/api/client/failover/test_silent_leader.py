@@ -11,8 +11,8 @@ import trio
 
 from api.http.leader_proxy import connect, tunnel
 from api.ws.document import PATH as PROTOCOL
-from node.local.leader_proxy import LocalLeaderProxy
-from node.security import client_tls
+from node.host.security import client_tls
+from node.ops.local.leader_proxy import LocalLeaderProxy
 from qaexchange import AsyncClient, OrderEvent, SocketSettings, SyncClient, TrioClient, attempts
 from qaexchange.failover import inquiry
 from tests.api.client.real import all_orders, order, running, trader, until

@@ -10,7 +10,7 @@ from node.cli.operations import up_play
 from node.recordings.options import ReadOptions
 from tests.e2e.test_strategies import exchange, running, sparse_day
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 

@@ -23,10 +23,10 @@ from vnpy.trader.object import HistoryRequest, OrderData, OrderRequest, Subscrib
 from vnpy.trader.utility import extract_vt_symbol
 
 from node.cli.operations import up_play
-from node.local.cluster import LocalCluster
-from node.local.ports import free_ports
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.ports import free_ports
 from node.recordings.options import ReadOptions
-from node.security.secrets import ADMIN_USERNAME
 from qaexchange import NewOrder, TrioClient
 from qaexchange.vnpy import QaexchangeGateway, contracts
 from qaexchange.vnpy.bars import bars as load_bars
@@ -35,7 +35,7 @@ from qaexchange.vnpy.translation import CHINA
 from tests.api.client.real import PASSWORD, Cluster, all_orders, order, trader, until
 from tests.examples.programs import run_example
 from tests.install.pythons import ROOT
-from tests.node.playback import ticks
+from tests.node.prices.playback import ticks
 from tests.raft_timings import RELAXED_TIMINGS
 
 os.environ.pop("PYTHONPATH", None)  # nodes start faster without vn.py's packages

@@ -10,13 +10,13 @@ from functools import partial
 import pytest
 
 from api.diff.market_data import charts
-from node.config.schema import DemoConfig
 from node.exchange.commands import AdvanceClock, RollMainContracts, SetGenerator, SettleDay
 from node.exchange.contracts.main_contracts import rolls
 from node.exchange.trading_day.calendar import day_number, moment
-from node.generator import history, turns
 from node.history.first_bar import first_bar_ns
-from node.tasks.market.generator import MarketGenerator
+from node.host.config.schema import DemoConfig
+from node.prices.generator import history, turns
+from node.server.tasks.market.generator import MarketGenerator
 from tests.api import exchange as harness
 from tests.api.diff.client import Client
 from tests.api.diff.market import SECOND, newest_exchange

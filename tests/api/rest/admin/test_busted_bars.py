@@ -7,7 +7,7 @@ import pytest
 from node.exchange.commands import AdvanceClock, PlaceOrder, SetCalendar, SettleDay
 from node.exchange.trading_day.calendar import day_number, moment
 from node.exchange.types import Phase, Role
-from node.market.candles import CLOCK_PERIODS, OPENING, Candles
+from node.views.candles import CLOCK_PERIODS, OPENING, Candles
 from tests.api.diff.client import Client
 from tests.api.diff.market import SECOND, Traders
 from tests.api.diff.market_data.test_charts import chart

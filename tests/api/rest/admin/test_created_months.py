@@ -8,13 +8,13 @@ from functools import partial
 import pytest
 from msgspec.structs import asdict
 
-from node.config.loader import config_of
-from node.tasks.market.config_differences import product_table
-from node.tasks.market.rollover import due, schedules_due
+from node.host.config.loader import config_of
+from node.server.tasks.market.config_differences import product_table
+from node.server.tasks.market.rollover import due, schedules_due
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.rest.admin.test_previews import data
 from tests.api.rest.admin.test_term_defaults import office  # noqa: F401 (a fixture)
-from tests.node.tasks.market.test_rollover import CLUSTER
+from tests.node.server.tasks.market.test_rollover import CLUSTER
 
 TABLE = """
 [[contracts]]

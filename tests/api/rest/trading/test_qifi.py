@@ -14,7 +14,7 @@ from api.limits import chunking
 from api.render import qifi
 from api.schemas import encoding
 from node.exchange import commands
-from node.market.tape import Tape
+from node.views.tape import Tape
 from tests.node.exchange.driver import BUY, CLOSE, CLOSETODAY, SELL, YUAN, Driver, copper, index_future
 
 # the exact keys of QIFI

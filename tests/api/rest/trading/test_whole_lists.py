@@ -13,7 +13,7 @@ from node.exchange.commands import CancelOrder, Deposit, OpenAccount, PlaceOrder
 from node.exchange.events import OrderAccepted, TradeExecuted
 from node.exchange.execution import matching
 from node.history.query_pool import QueryPool
-from node.market import tape
+from node.views import tape
 from tests.api.diff.market import newest_exchange
 from tests.api.diff.test_accounts import settle
 from tests.api.exchange import COPPER, YUAN, client, exchange

@@ -8,15 +8,15 @@ import httpx
 import pytest
 
 from api.queries import risk_warnings
-from node.config.loader import load_config
-from node.errors import ConfigError
 from node.exchange.types import Role
-from node.local.cluster import LocalCluster
-from node.security.secrets import ADMIN_USERNAME
+from node.host.config.loader import load_config
+from node.host.errors import ConfigError
+from node.host.security.secrets import ADMIN_USERNAME
+from node.ops.local.cluster import LocalCluster
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import COPPER, INDEX_FUTURE, Node, client
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
-from tests.node.config.test_loader import CLUSTER, NODE
+from tests.node.host.config.test_loader import CLUSTER, NODE
 
 SILVER = "SHFE.ag2712"
 TERMS = {"pre_settlement": 5_000, "limit_up_rate": 0.2, "limit_down_rate": 0.2}

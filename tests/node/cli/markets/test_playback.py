@@ -17,24 +17,24 @@ from rich.console import Console
 from node.cli import main
 from node.cli.operations import up, up_play
 from node.cli.operations.up_play import PlayRequest
-from node.config import default
-from node.config.loader import load_config
-from node.errors import OperatorError
 from node.exchange.codec import decode_command
 from node.exchange.commands import AdvanceClock, RaiseRules, RemoveImport, SetGenerator, SetPace, StartPlayback
 from node.exchange.events import BarsImported, CommandRejected, InstrumentSettled
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
-from node.local.cluster import LocalCluster
-from node.observability.cluster_status import NodeView
-from node.playback import files, opening
-from node.playback.files import Manifest, Moment
+from node.host.config import default
+from node.host.config.loader import load_config
+from node.host.errors import OperatorError
+from node.host.status.cluster_status import NodeView
+from node.ops.local.cluster import LocalCluster
+from node.prices.playback import files, opening
+from node.prices.playback.files import Manifest, Moment
 from node.recordings.options import ReadOptions
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import COPPER, Node, client
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
-from tests.node.playback import ticks
-from tests.node.playback.test_player import Exchange, virtual_time  # noqa: F401 (a fixture)
+from tests.node.prices.playback import ticks
+from tests.node.server.tasks.market.test_player import Exchange, virtual_time  # noqa: F401 (a fixture)
 
 
 async def test_up_starts_no_stopped_generator_during_a_recording(node: Node) -> None:  # noqa: F811

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from node.cli import main
-from node.config.loader import check_config, load_config
-from node.errors import ConfigError
-from node.local.ports import free_ports
+from node.host.config.loader import check_config, load_config
+from node.host.errors import ConfigError
+from node.ops.local.ports import free_ports
 
 ROOT = Path(__file__).parents[4]
 
@@ -111,7 +111,7 @@ def test_tracing_endpoint_is_validated_and_needs_its_packages(
 ) -> None:
     Path("cluster.toml").write_text(text.replace('endpoint = ""', 'endpoint = "http://127.0.0.1:4318"'))
     for missing in (True, False):
-        monkeypatch.setattr("node.observability.tracing.missing", lambda missing=missing: missing)
+        monkeypatch.setattr("node.server.observability.tracing.missing", lambda missing=missing: missing)
         main(["check"])
         assert ("qaexchange[tracing]" in capsys.readouterr().out) == missing
     Path("cluster.toml").write_text(text.replace('endpoint = ""', 'endpoint = "127.0.0.1:4318"'))

@@ -15,19 +15,19 @@ import pytest
 from msgspec.structs import replace
 
 from api.monitoring import problems
-from node import open_files
 from node.cli import main
-from node.config.loader import load_config
-from node.config.writer import with_table
-from node.doctor import diagnose, disks, machine, nodes
-from node.doctor.cluster import examine
-from node.doctor.diagnose import examine as examine_all
-from node.doctor.ports import is_ephemeral
 from node.exchange.levels.rules import LEVELS
-from node.install import systemd_unit
-from node.local.ports import free_ports
-from node.observability.cluster_status import MemberView, PollResult, RulesView, look_once, releases
-from tests.node.observability.test_cluster_status import LEADER, overview, view
+from node.host import open_files
+from node.host.config.loader import load_config
+from node.host.config.writer import with_table
+from node.host.status.cluster_status import MemberView, PollResult, RulesView, look_once, releases
+from node.ops.doctor import diagnose, disks, machine, nodes
+from node.ops.doctor.cluster import examine
+from node.ops.doctor.diagnose import examine as examine_all
+from node.ops.doctor.ports import is_ephemeral
+from node.ops.install import systemd_unit
+from node.ops.local.ports import free_ports
+from tests.node.host.status.test_cluster_status import LEADER, overview, view
 
 ROOT = Path(__file__).parents[4]
 MOUNTS = [
@@ -223,7 +223,7 @@ def test_only_the_clock_of_a_nodes_machine_matters(cluster, monkeypatch, runs_he
     config = load_config()
     monkeypatch.setattr(type(config.nodes[0].raft), "is_loopback", False)
     monkeypatch.setattr(machine, "clock_is_synchronized", lambda: False)
-    monkeypatch.setattr("node.doctor.nodes.local_nodes", lambda config: config.nodes[:1] if runs_here else [])
+    monkeypatch.setattr("node.ops.doctor.nodes.local_nodes", lambda config: config.nodes[:1] if runs_here else [])
     assert any("clock is not synchronized" in one.text for one in machine.examine(config)) == runs_here
 
 

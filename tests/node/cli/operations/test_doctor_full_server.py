@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.doctor import diagnose
-from node.local.cluster import Launch, LocalCluster
+from node.ops.doctor import diagnose
+from node.ops.local.cluster import Launch, LocalCluster
 from tests.raft_timings import RELAXED_TIMINGS
 
 pytestmark = pytest.mark.integration

@@ -9,10 +9,10 @@ import trio
 
 from api.ctp.front.server import Front
 from api.ctp.front.settings import FrontSettings
-from node.doctor import gateways
-from node.local import ctp_front
-from node.local.cluster import LocalCluster, loopback_nodes
-from node.tasks.health.port_probe import CLOSED_CHECKS, PortProbe
+from node.ops.doctor import gateways
+from node.ops.local import ctp_front
+from node.ops.local.cluster import LocalCluster, loopback_nodes
+from node.server.tasks.health.port_probe import CLOSED_CHECKS, PortProbe
 from qaexchange import TrioClient
 from tests.api.client.real import until
 from tests.monitoring.nodes import Disks, nodes

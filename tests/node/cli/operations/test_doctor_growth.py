@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from node.cli import main
-from node.doctor import growth
-from node.doctor.findings import Forecast
 from node.exchange.codec import encode_command
 from node.exchange.commands import RaiseRules, RegisterUser
+from node.ops.doctor import growth
+from node.ops.doctor.findings import Forecast
 from storage.archive import Archive, Day
 from tests.node.backup.exchanges import START_NS, History, records_of
 from tests.node.backup.nodes import configure, write_node

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.doctor import machine
+from node.ops.doctor import machine
 
 
 def test_checksums_in_pure_python_are_reported(monkeypatch):

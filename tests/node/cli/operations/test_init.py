@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from node.cli import main
-from node.config import default as config_default
-from node.config.loader import load_config
+from node.host.config import default as config_default
+from node.host.config.loader import load_config
 
 ROOT = Path(__file__).parents[4]
 
@@ -71,7 +71,7 @@ def test_a_file_named_by_the_environment_is_not_written(
 def test_unwritable_directory_is_reported(
     directory: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.local.layout.check_free", lambda *_: None)  # a developer's own `up` may be running
+    monkeypatch.setattr("node.ops.local.layout.check_free", lambda *_: None)  # a developer's own `up` may be running
     directory.rmdir()
     assert main(["up"]) == 2
     assert "cluster.toml: cannot be written: No such file or directory" in capsys.readouterr().err

@@ -12,9 +12,9 @@ import pytest
 
 from node.cli import main
 from node.cli.operations import rotate_keys
-from node.config.loader import ClusterConfig, load_config
-from node.observability.cluster_status import MemberView, NodeView, Overview, PollResult
-from node.security import secrets
+from node.host.config.loader import ClusterConfig, load_config
+from node.host.security import secrets
+from node.host.status.cluster_status import MemberView, NodeView, Overview, PollResult
 
 HOUR_S = 3_600
 

@@ -6,10 +6,10 @@ import pytest
 
 from node.cli import main
 from node.cli.operations import local_disk
-from node.config.loader import load_config
-from node.errors import IdentityError
-from node.local.ports import free_ports
-from node.security import disk_identity
+from node.host.config.loader import load_config
+from node.host.errors import IdentityError
+from node.host.security import disk_identity
+from node.ops.local.ports import free_ports
 
 pytestmark = pytest.mark.integration
 

@@ -12,7 +12,7 @@ import pytest
 from api.ports import MemberHistory
 from node.cli.cluster import RequestFailed
 from node.cli.operations import members
-from node.observability.cluster_status import MemberView
+from node.host.status.cluster_status import MemberView
 from qaexchange.errors import Conflict
 
 CONFIG: Any = None

@@ -18,11 +18,11 @@ import pytest
 from rich.console import Console
 
 from api import built_pages
+from node.cli.console.elections_line import RecentElections
 from node.cli.operations.up import _announce_address, _has_guest_button
-from node.console.elections_line import RecentElections
-from node.doctor import machine
-from node.local.cluster import LocalCluster
-from node.local.leader_proxy import port_of
+from node.ops.doctor import machine
+from node.ops.local.cluster import LocalCluster
+from node.ops.local.leader_proxy import port_of
 from qaexchange.output_queue import OUTPUT
 
 

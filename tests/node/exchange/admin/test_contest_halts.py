@@ -12,7 +12,7 @@ from node.exchange.commands import SetContestStatus, SetInstrumentStatus
 from node.exchange.events import CommandRejected, OrderAccepted
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.driver import BUY, YUAN, Driver, copper
 from tests.node.exchange.rejections import refused
 

@@ -26,8 +26,8 @@ from node.exchange.types import (
     SettlementRule,
     VolumeCondition,
 )
-from node.generator.market import GeneratedMarket
-from node.messages.render import english
+from node.prices.generator.market import GeneratedMarket
+from node.views.messages.render import english
 from tests.node.exchange.admin.test_contests import CAPITAL, CU, FEE, Cup
 from tests.node.exchange.driver import BUY, CLOSETODAY, IOC, OPEN, SELL, YUAN, code, copper, index_future, of
 

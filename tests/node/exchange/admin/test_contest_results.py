@@ -12,7 +12,7 @@ from node.exchange.admin.contests import Score, Status
 from node.exchange.admin.equity_curve import SAMPLES_KEPT, EquityCurve, Sample, fall_from
 from node.exchange.commands import AdjustCash, DisqualifyEntrant, FinalizeContest, SetContestStatus
 from node.exchange.types import Comparison, ConditionType, InstrumentStatus
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.admin.test_contests import ADMIN, CAPITAL, CU, FEE, Cup
 from tests.node.exchange.busts import DayTrades
 from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, YUAN, code

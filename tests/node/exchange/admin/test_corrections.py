@@ -17,7 +17,7 @@ from node.exchange.events import (
 )
 from node.exchange.machine import Machine
 from node.exchange.types import CancelReason, FreezeKind, InstrumentStatus, LiquidationState, Phase, UserStatus
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.driver import BUY, CLOSETODAY, SELL, YUAN, Driver, copper, of, trades
 from tests.node.exchange.object_graph import differences
 from tests.node.exchange.rejections import refused

@@ -26,7 +26,7 @@ from node.exchange.types import (
     PriceType,
     TimeCondition,
 )
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.admin.test_contest_market import APART, RECORDING, PlayedCup, fills, reasons, start
 from tests.node.exchange.admin.test_contests import CU
 from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, YUAN, copper, of

@@ -11,8 +11,8 @@ from node.exchange.machine import Machine
 from node.exchange.queries import account_figures, position_figures
 from node.exchange.trading_day.settlement import default_price
 from node.exchange.types import ConditionalState, Phase
-from node.market.quotes import day_of
-from node.messages.render import english
+from node.views.messages.render import english
+from node.views.quotes import day_of
 from tests.node.exchange.busts import DayTrades
 from tests.node.exchange.driver import BUY, CLOSE, CLOSETODAY, OPEN, SELL, Driver, code, copper, index_future, of
 

@@ -10,8 +10,8 @@ from node.exchange.codes import CLOSETODAY
 from node.exchange.commands import ADDED, PlaceConditional, PlaySnapshot, SetSchedule
 from node.exchange.events import InstrumentListed, InstrumentModified
 from node.exchange.types import Comparison, ConditionType, PriceType
-from node.market.bars import Bars, Market
-from node.market.candles import Candles
+from node.views.bars import Bars, Market
+from node.views.candles import Candles
 from tests.node.exchange.driver import BUY, OPEN, SELL, YUAN, Driver, code, copper
 
 NAME, OTHER = "SHFE.cu2701", "SHFE.cu2702"

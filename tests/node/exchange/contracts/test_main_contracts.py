@@ -9,7 +9,7 @@ from node.exchange import commands
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.snapshots import snapshot
-from node.generator.months import Listing, overdue_rolls
+from node.prices.generator.months import Listing, overdue_rolls
 from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, Driver, copper, index_future, trades
 
 JAN, FEB, MAR = "SHFE.cu2701", "SHFE.cu2702", "SHFE.cu2703"

@@ -19,9 +19,9 @@ from node.exchange.commands import (
 from node.exchange.events import OrderAccepted, OrderCancelled, ProductChanged
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus, Phase
-from node.live import day_terms
-from node.market.bars import Bars, Market
-from node.market.candles import Candles
+from node.prices.live import day_terms
+from node.views.bars import Bars, Market
+from node.views.candles import Candles
 from qaexchange.bodies.admin.live import LiveSnapshot
 from tests.node.exchange.driver import BUY, Driver, code, copper, of
 

@@ -10,9 +10,9 @@ from node.exchange.contracts.instruments import price_limits
 from node.exchange.events import OrderCancelled
 from node.exchange.levels.rules import NEWEST, TEN
 from node.exchange.types import RATE_SCALE, Comparison, ConditionType, Offset, PriceType
-from node.live import day_terms
-from node.playback.files import DayPrices
-from node.playback.schedule import limit_rates
+from node.prices.live import day_terms
+from node.prices.playback.files import DayPrices
+from node.prices.playback.schedule import limit_rates
 from qaexchange.bodies.admin.live import LiveSnapshot
 from tests.node.exchange.admin.test_private_fills import rich
 from tests.node.exchange.driver import BUY, SELL, Driver, copper, of

@@ -11,7 +11,7 @@ from node.exchange.machine import Machine
 from node.exchange.markets import history_import
 from node.exchange.markets.history_import import ALL_PERIODS, DAILY, SHORTEST, TOO_LATE
 from node.exchange.trading_day.calendar import day_number, moment
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.driver import BUY, SELL, Driver, code, copper
 
 CU = "SHFE.cu2701"

@@ -8,7 +8,7 @@ from node.exchange.events import ConditionalWaiting, InstrumentSettled, OrderAcc
 from node.exchange.levels.rules import NEWEST, NINE, TEN
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.types import Comparison, ConditionType, Offset, Phase, PriceType, TimeCondition
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.driver import BUY, HOUR_NS, MINUTE_NS, MONDAY_NS, SELL, Driver, code, copper, of
 
 CU = copper().instrument_id

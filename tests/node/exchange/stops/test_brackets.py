@@ -19,7 +19,7 @@ from node.exchange.events import (
 from node.exchange.machine import Machine
 from node.exchange.stops import brackets
 from node.exchange.types import CancelReason, ConditionalState, InstrumentStatus, PriceType
-from node.messages.render import chinese, english
+from node.views.messages.render import chinese, english
 from tests.node.exchange.driver import BUY, CLOSETODAY, OPEN, SELL, code, copper, of, trades
 from tests.node.exchange.stops.test_triggers import CU, Market
 

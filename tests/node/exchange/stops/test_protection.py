@@ -12,7 +12,7 @@ from node.exchange.stops import protection
 from node.exchange.stops.conditionals import CLOSEALL
 from node.exchange.trading_day import timers
 from node.exchange.types import MONEY_SCALE, FreezeKind, InstrumentStatus, Phase, TimeCondition
-from node.messages.render import english
+from node.views.messages.render import english
 from tests.node.exchange.contracts.test_listing import modify
 from tests.node.exchange.driver import BUY, CLOSE, CLOSETODAY, SELL, code, copper, of, trades
 from tests.node.exchange.stops.test_brackets import Trader

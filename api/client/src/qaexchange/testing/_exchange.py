@@ -31,7 +31,7 @@ VOLUME_MAX: Final = 1_000_000
 VOLUME: Final = 1_000  # that a quote offers by default
 FULL_DEPTH: Final = 10  # a snapshot of this depth replaces every earlier level
 CHINA: Final = timezone(timedelta(hours=8))
-OPENING: Final = time(9, 30)  # of each trading day, as in `node.testing.clock`
+OPENING: Final = time(9, 30)  # of each trading day, as in `node.ops.testing.clock`
 MINUTE: Final = timedelta(minutes=1)
 DAY_S: Final = 86_400
 

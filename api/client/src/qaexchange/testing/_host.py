@@ -1,4 +1,4 @@
-"""Starts and stops `node.testing.host`. The test's process never imports the server, whose names it may use itself."""
+"""Starts and stops `node.ops.testing.host`. A test never imports the server, whose names it may use itself."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Host:
 
     def __init__(self, directory: Path, nodes: int, trading_day: date, rules_level: int | None = None) -> None:
         self._directory = directory
-        command = [sys.executable, "-P", "-m", "node.testing.host", str(directory), str(nodes), str(trading_day)]
+        command = [sys.executable, "-P", "-m", "node.ops.testing.host", str(directory), str(nodes), str(trading_day)]
         if rules_level is not None:
             command.append(str(rules_level))
         environ = _environment()

@@ -1,0 +1,1 @@
+"""The sharing of the event loop: `pacing` runs consensus, `scheduler` the clients' tasks, and `ticks` the timers."""

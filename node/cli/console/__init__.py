@@ -1,0 +1,1 @@
+"""The cluster's status as `up` and `status` show it: `cluster_table`, and the lines below that table."""

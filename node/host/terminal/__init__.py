@@ -1,0 +1,1 @@
+"""Terminal output: `screen` prints safely, and `tables` fits tables to the terminal."""

@@ -1,6 +1,0 @@
-"""Market data derived from events. It is rebuilt from the log and is not part of the state hash.
-
-`tape` keeps recent trades (`fill`) in packed lists (`trade_list`, `trade_index`), `quotes` samples the books,
-`candles` aggregates trades into K-lines, and `bars` feeds events to `candles`. `summary` makes one pass over an entry's
-events for all of them.
-"""
