@@ -135,7 +135,7 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """What `cluster.toml` says about funding and about instruments' terms."""
+    """The settings in `cluster.toml` for funding and for instruments' terms."""
 
     funding: FundingSettings
     demo: bool = False  # bots trade, and any user may fund an account

@@ -378,7 +378,7 @@ class TracerPort(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MemberHistory:
-    """How much of the history a cluster member has."""
+    """The extent of a cluster member's history."""
 
     applied_index: int
     membership_version: int

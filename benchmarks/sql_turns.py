@@ -46,7 +46,7 @@ def sql_times(sides: Sequence[Build]) -> Iterator[tuple[Build, Figure]]:
     with ExitStack() as stack:
         processes = {}
         for build in sides:
-            process = Popen(command, env=build.environ, stdin=PIPE, stdout=PIPE, text=True, bufsize=1)
+            process = Popen(command, env=build.own_environ, stdin=PIPE, stdout=PIPE, text=True, bufsize=1)
             processes[build] = stack.enter_context(process)
         for name in QUERIES:
             for turn in range(1 + TURNS):

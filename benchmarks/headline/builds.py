@@ -15,6 +15,7 @@ from node.host.native import loader as native_loader
 
 CHECKOUT: Final = released.CHECKOUT
 LAST_RELEASE: Final = released.versions()[-1]
+OWN: Final = "own"  # the folder in an extracted release that holds its `benchmarks`
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +35,13 @@ class Build:
             environ["CACHE_DIRECTORY"] = str(native_loader.cache().with_name("benchmarks"))
         return environ
 
+    @property
+    def own_environ(self) -> dict[str, str]:
+        """Like `environ`, but with the tree's own `benchmarks`. Programs that import private modules need those."""
+        environ = self.environ
+        environ["PYTHONPATH"] = os.pathsep.join((str(self.root / OWN), environ["PYTHONPATH"]))
+        return environ
+
     def command(self, *words: str) -> list[str]:
         """Return the command line for `qaexchange WORDS`."""
         return [sys.executable, "-P", "-m", "node", *words]
@@ -45,7 +53,9 @@ def checkout(compiled: bool) -> Build:
 
 def release(revision: str, folder: Path, compiled: bool) -> Build:
     """Extract a release number or git revision into `folder`. Raises NoRelease."""
-    return Build(revision, released.unpack(revision, folder), compiled)
+    root = released.unpack(revision, folder)
+    released.extract(revision, ["benchmarks"], root / OWN)
+    return Build(revision, root, compiled)
 
 
 def prepare(builds: Sequence[Build]) -> None:

@@ -100,7 +100,7 @@ async def _run_client(build: Build, job: Job, times: list[float]) -> None:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGTERM)
 
-    environ = build.environ
+    environ = build.own_environ
     if job.name == "tqsdk" and "PYTHONPATH" in os.environ:  # it may be installed there, with the other peers
         environ["PYTHONPATH"] += os.pathsep + os.environ["PYTHONPATH"]
     run = partial(

@@ -56,10 +56,7 @@ def why_not() -> str:
 def unpack(version: str, into: Path) -> Path:
     """Extract a release or git revision into a new directory under `into` and return its path. Raises NoRelease."""
     program = into / version
-    with tarfile.open(fileobj=io.BytesIO(_git("archive", _commit(version), *PACKAGES, CONFIG))) as archive:
-        if hasattr(tarfile, "data_filter"):
-            archive.extraction_filter = tarfile.data_filter  # available from Python 3.11.4; the files are trusted
-        archive.extractall(program)  # noqa: S202
+    extract(version, (*PACKAGES, CONFIG), program)
     for client in ("api/client/src/qaexchange", "api/client/_qaexchange"):  # the second is its place until 0.11.0
         if (program / client).is_dir():
             (program / "qaexchange").symlink_to(client)
@@ -67,6 +64,14 @@ def unpack(version: str, into: Path) -> Path:
     folders = [str(program / package) for package in PACKAGES]
     subprocess.run([sys.executable, "-P", "-m", "compileall", "-q", *folders], check=True)  # noqa: S603 (our own interpreter)
     return program
+
+
+def extract(version: str, paths: Sequence[str], into: Path) -> None:
+    """Extract files and folders of a release or git revision. Raises NoRelease."""
+    with tarfile.open(fileobj=io.BytesIO(_git("archive", _commit(version), *paths))) as archive:
+        if hasattr(tarfile, "data_filter"):
+            archive.extraction_filter = tarfile.data_filter  # available from Python 3.11.4; the files are trusted
+        archive.extractall(into)  # noqa: S202
 
 
 def config_text(version: str) -> str:

@@ -1,5 +1,7 @@
 """Backtests: a strategy trades on the exchange's own state machine, in one process (docs/backtest.md).
 
+On bars, a fill model calls the exchange's risk checks, clearing and settlement directly. Nothing here needs Linux.
+
 * `running` has `backtest`, and `sweeps` has `sweep`. Users import both from `qaexchange.backtest`.
 * `markets` converts files or a `generated` market to a recording, which the `cache` keeps.
 * `engine` plays ticks on a local `exchange`. For each contract, a `feed` makes ticks and `bars`.

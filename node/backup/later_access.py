@@ -33,7 +33,7 @@ DOWNLOAD: Final = "later.tar"
 
 @dataclass(frozen=True, slots=True)
 class AccessReport:
-    """What a restore has learnt about the access after its entry."""
+    """The access that users had after the restored entry, as far as the restore could read it."""
 
     last_index: int = 0  # the last entry that was read
     affected: list[AffectedUser] = field(default_factory=list)

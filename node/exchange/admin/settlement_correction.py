@@ -55,7 +55,7 @@ class Plan(NamedTuple):
 
 
 class Correction(NamedTuple):
-    """What all accounts' parts of one correction share."""
+    """The values of one correction that are the same for every account."""
 
     trading_day: int
     reason: str

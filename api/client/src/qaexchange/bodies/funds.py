@@ -86,7 +86,7 @@ class StatementTrade(msgspec.Struct):
 
 
 class StatementOrderFee(msgspec.Struct):
-    """What a settlement charged for the orders and cancels in one instrument."""
+    """The fee that a settlement charged for the orders and cancels in one instrument."""
 
     instrument_id: str
     messages: int
