@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from node.exchange import codec, commands, events
+from node.exchange import codec, commands, events, messages
 from node.exchange.codes import CLOSE, FILLED, LIMIT
 from node.exchange.events import Event
 from node.exchange.levels.rules import FIRST, LEVELS
@@ -55,6 +55,7 @@ from storage.schema import Table
 
 REJECTED: Final = 5  # exists only in history.ORDER_STATE; the machine keeps no rejected orders
 EXPIRY: Final = 3  # exists only in history.ORDER_SOURCE; an expiry has no order
+PAID_BY_FUND: Final = messages.encode(messages.Message("remark_paid_by_fund"))
 ID_MAX: Final = 64  # characters kept of an id in a rejected command
 DETAIL_MAX: Final = 2_000  # characters kept of an audited command
 # omitted from audit rows, along with personal data
@@ -145,6 +146,7 @@ class Recorder:
         self._day = 0
         self._omits_entrants = False
         self._omits_account_names = False
+        self._audits_outcomes = False
         self._closed = False  # the profit of the next PositionExpired is already recorded in a fill row
         self._price_source: int | None = None  # of the next InstrumentSettled
         self._prefixes = {table: Prefixes(table) for table in history.TABLES}
@@ -253,6 +255,7 @@ class Recorder:
         self._writer.follow(LEVELS[level - 1].stores_row_blocks)
         self._omits_entrants = LEVELS[level - 1].forgets_entrants
         self._omits_account_names = LEVELS[level - 1].forgets_account_names
+        self._audits_outcomes = LEVELS[level - 1].audits_outcomes
         for prefixes in self._prefixes.values():
             prefixes.follow(level)
 
@@ -503,6 +506,10 @@ class Recorder:
             del fields["name"], fields["student_number"]
             if type(answer) is events.CommandRejected and "entrant_number_taken" in answer.detail:
                 detail = "the student number belongs to another entrant"
+        elif type(command) is commands.CoverDebt and self._audits_outcomes:
+            fields["amount_units"] = _paid_by_fund(answer)
+        elif type(answer) is events.DaySettled and answer.repeated and self._audits_outcomes:
+            fields["repeated"] = True
         subject = next((str(fields[name]) for name in SUBJECTS if fields.get(name)), "")
         if not detail:
             detail = _encode_detail(fields).decode()[:DETAIL_MAX]
@@ -518,6 +525,13 @@ class Recorder:
 
     def _withdrawn(self, event: events.AnnouncementWithdrawn) -> None:
         self._put(ANNOUNCEMENTS, "", event.announcement_id, 1, "", "", None, None, self._command.by, None)
+
+
+def _paid_by_fund(answer: Event) -> int:
+    """Return the money units that the insurance fund paid for a debt, which is 0 if its owner paid it all."""
+    if type(answer) is events.FundsMoved and answer.remark == PAID_BY_FUND:
+        return answer.amount_units
+    return 0
 
 
 # Command fields that name the subject of an audit row. The first non-empty one is used.

@@ -43,9 +43,12 @@ class Match(msgspec.Struct, frozen=True):
     negated: bool = False
     lowercase: bool = False  # compare the columns in lower case
     unless: tuple[str, str] | None = None  # a column and a text: a row whose column contains it does not match
+    # A column and a pattern with one group: the text that it captures there counts as a further column.
+    extracted: tuple[tuple[str, str], ...] = ()
 
     def expression(self) -> pl.Expr:
         columns = [pl.col(name).str.to_lowercase() if self.lowercase else pl.col(name) for name in self.columns]
+        columns += [pl.col(name).str.extract(pattern).fill_null("") for name, pattern in self.extracted]
         if len(self.values) > COMPARED_MAX:
             found = pl.any_horizontal(column.is_in(list(self.values)) for column in columns)
         else:

@@ -26,6 +26,8 @@ VIEW: Final = any_of(P.VIEW_AUDIT_LOGS)
 ENTRIES: Final = any_of(P.MANAGE_CLUSTER)
 OWN_ORIGINS: Final = ("", ADDED, SOURCE_LIMITS)  # instead of a client's address
 FAILED_LOGIN: Final = ("detail", '"success":false')  # recording a wrong password succeeds, so its code is 0
+# A bust's subject is its instrument, so its two accounts are only in its details.
+BUST_PARTIES: Final = {"extracted": [("detail", f'"{side}_account_id":"([^"]+)"') for side in ("buy", "sell")]}
 SEARCHED_USERS_MAX: Final = 200
 PLAUSIBLE_NS_MIN: Final = 10**17  # in 1973; today in seconds, milliseconds or microseconds is far less
 
@@ -124,14 +126,14 @@ async def logs(call: Call) -> Result:
     where = []
     user = await _user_subjects(call, query.user_id) if query.user_id else []
     if user:
-        where.append(match(("actor", "subject"), *user, *_account_ids(call.context.machine, user)))
+        where.append(match(("actor", "subject"), *user, *_account_ids(call.context.machine, user)) | BUST_PARTIES)
     if query.account_id:
-        where.append(match("subject", query.account_id))
+        where.append(match("subject", query.account_id) | BUST_PARTIES)
     if query.subject:
         subjects = await _user_subjects(call, query.subject)
         where.append(match("subject", *subjects, *_market_subjects(call.context.machine, query.subject)))
     if query.search:
-        where.append(match(("actor", "subject"), *await _search_subjects(call, query.search)))
+        where.append(match(("actor", "subject"), *await _search_subjects(call, query.search)) | BUST_PARTIES)
     if query.action:
         where.append(match("action", *stored_actions(query.action), lowercase=True))
     if query.result:

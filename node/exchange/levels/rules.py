@@ -222,6 +222,7 @@ class Rules(NamedTuple):
     changes_in_steps: bool = False  # a requested change of terms or prices spans commands (`change_steps`)
     keeps_live_keys: bool = False  # the idempotency key of a live order is never evicted
     rejects_reused_headers: bool = False  # the API derives a key from the Idempotency-Key header alone
+    audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -572,6 +573,7 @@ FIFTEEN: Final = FOURTEEN._replace(
         "a change of fees, margins or settlement prices works in steps (a large one could cause an election)",
         "the key of a live order is never evicted (a late retry in a busy account placed a second order)",
         "an Idempotency-Key header that is reused with another request is rejected (that request was executed)",
+        "the audit trail has a covered debt's amount, and marks a repeated settlement (it had only the requests)",
     ),
     tracks_every_eviction=True,
     caps_key_roles=True,
@@ -587,6 +589,7 @@ FIFTEEN: Final = FOURTEEN._replace(
     changes_in_steps=True,
     keeps_live_keys=True,
     rejects_reused_headers=True,
+    audits_outcomes=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN, FIFTEEN)
