@@ -150,24 +150,3 @@ def test_a_payment_is_booked_once_after_a_reload(open_page, market, form):
     pay()
     expect(page.locator("body")).to_contain_text("It was executed only once")
     assert (booked[0], call(trader, "GET", f"/api/account/{account}")["balance"]) == (200, 1_700)
-
-
-def test_a_changed_payment_after_a_reload_asks_first(open_page, market):
-    _, trader, account = market.trader(1_000)
-    page, booked = open_page("account", trader), []
-
-    def pay(amount):
-        form = page.locator("form", has=page.get_by_role("button", name="Deposit"))
-        form.get_by_label("Amount").fill(amount)
-        form.get_by_role("button", name="Deposit").click()
-
-    page.route("**/api/account/deposit", lambda route: booked.append(route.fetch().status))
-    pay("700")
-    while not booked:
-        page.wait_for_timeout(50)
-    page.reload()
-    page.unroute("**/api/account/deposit")
-    page.evaluate("window.confirm = () => false; 0")
-    pay("701")
-    expect(page.locator("body")).to_contain_text("unknown")
-    assert call(trader, "GET", f"/api/account/{account}")["balance"] == 1_700

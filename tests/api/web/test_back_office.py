@@ -124,7 +124,8 @@ def test_the_fund_form_asks_before_it_replaces_a_changed_balance(open_page, mark
     form.get_by_label("Amount").fill("5")
     call(admin, "PUT", "/admin/risk/fund", amount=777)
     form.get_by_role("button", name="Update").click()  # Playwright dismisses the question
-    expect(form.locator("output")).to_have_text("No changes")
+    expect(form.locator("output")).to_have_text("Cancelled. Nothing was sent.")
+    expect(form.get_by_label("Amount")).to_have_value("5")
     assert call(admin, "GET", "/admin/risk/fund")["fund"] == 777
 
 

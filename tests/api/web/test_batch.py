@@ -72,7 +72,7 @@ def test_a_large_row_needs_a_confirmation(open_page, market):
     preview(page, "buy,open,20,67000", "buy,open,21,67000")
     questions = []
     page.once("dialog", lambda dialog: (questions.append(dialog.message), dialog.dismiss()))
-    send(page, "Nothing has been sent yet.")
+    send(page, "Cancelled. Nothing was sent.")
     assert (questions, placed(http, account)) == (["These rows have more than 20 lots: 3. Send them?"], [])
     page.once("dialog", lambda dialog: dialog.accept())
     send(page, "Sent: 2; Rejected: 0")

@@ -27,6 +27,8 @@ def test_liquidations_are_shown_before_they_are_caused(open_page: OpenPage, mark
     expect(dialog.locator("tbody tr", has_text=thin)).to_contain_text("elevated → liquidation")
     page.keyboard.press("Escape")
     expect(dialog).to_have_count(0)
+    expect(page.locator("output").first).to_have_text("Cancelled. Nothing was sent.")
+    expect(page.locator("[name=margin_long_amount]")).to_have_value("60000")
     assert call(buyer, "GET", f"/api/market/instrument/{COPPER}")["margin_long_amount"] == 35_000
 
     for asked in (open_page("account", buyer), open_page(f"admin/accounts/{thin}?view=manage", admin)):

@@ -2,15 +2,18 @@
 import type { BatchResult, DryRun, OrderTable } from './api'
 import { money } from './format'
 import { instrumentOf } from './instruments'
-import { ApiError, UnknownOutcome, call, newId } from './session'
+import { withKey } from './intention'
+import { ApiError, UnknownOutcome, call } from './session'
 import { dryRun } from './ticket'
 import { orderStatus, type Terms } from './trading'
 import { t } from './words'
 
+const BATCH = '/api/order/batch'
+
 export interface Row {
   line: number
   terms: Terms
-  key: string // the idempotency key
+  key: string // the idempotency key; empty until the row is sent
   state: 'ready' | 'depends' | 'rejected' | 'unknown' | 'sent'
   note: string
   margin: number
@@ -82,7 +85,7 @@ export async function previewRows(account_id: string, orders: OrderTable['orders
     const terms = { instrument_id, direction, offset, volume, ...pricing } as Terms
     const at = sent.findIndex((row) => JSON.stringify(row.terms) === JSON.stringify(terms))
     const outcome = at >= 0 ? sent.splice(at, 1)[0]! : await check(account_id, terms, rows.filter(isToSend))
-    rows.push({ key: newId(), margin: 0, fee: 0, ...outcome, line, terms })
+    rows.push({ key: '', margin: 0, fee: 0, ...outcome, line, terms })
   }
   return rows
 }
@@ -93,14 +96,24 @@ function outcomeOf(row: Row, { data, error }: BatchResult['results'][number]): O
 }
 
 /** Send the rows that the preview allowed, and pass all rows to `show` whenever they change. */
-export async function sendRows(account_id: string, rows: Row[], show: (rows: Row[]) => void): Promise<string> {
+export function sendRows(account_id: string, rows: Row[], show: (rows: Row[]) => void): Promise<string> {
+  const toSend = rows.filter(isToSend)
+  return withKey(BATCH, { account_id, orders: toSend.map((row) => row.terms) }, (key) => {
+    const keyed = rows.map((row) =>
+      isToSend(row) && row.state !== 'unknown' ? { ...row, key: `${key}-${toSend.indexOf(row)}` } : row,
+    )
+    return sendKeyedRows(account_id, keyed, show)
+  })
+}
+
+async function sendKeyedRows(account_id: string, rows: Row[], show: (rows: Row[]) => void): Promise<string> {
   const update = (changed: Row[]) => {
     remember(account_id, changed)
     show(rows.map((row) => changed.find(({ key }) => key === row.key) ?? row))
   }
   const sending = rows.filter(isToSend).map((row): Row => ({ ...row, state: 'unknown', note: t('rowUnanswered') }))
   update(sending) // first, in case the user leaves before the response
-  const { results } = await call<BatchResult>('POST', '/api/order/batch', {
+  const { results } = await call<BatchResult>('POST', BATCH, {
     account_id,
     orders: sending.map(({ terms, key }) => ({ ...terms, client_order_id: key })),
   }).catch((error: unknown) => {

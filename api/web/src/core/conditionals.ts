@@ -87,7 +87,7 @@ export async function attachBracket(
   prices: BracketPrices,
 ): Promise<Conditional[]> {
   const body = { account_id, ...subject, ...prices, replace: true }
-  return (await callOnce<{ legs: Conditional[] }>('POST', '/api/order/bracket/attach', body)).legs
+  return (await callOnce<{ legs: Conditional[] }>('/api/order/bracket/attach', body)).legs
 }
 
 /**

@@ -425,6 +425,10 @@ const TEXTS = {
   ],
   cashReference: ['凭证号', 'Reference'],
   cashReferenceHint: ['例如银行回单号，用于发现重复入账', 'Such as a bank slip number, to catch a double booking'],
+  referenceUsed: [
+    '您已将凭证号 {0} 用于此账户的另一笔请求，本次未入账。请核对资金流水，或改用其他凭证号。',
+    'You have already used the reference {0} for another request on this account, so nothing was booked now. Check its transactions, or use another reference.',
+  ],
   alreadyBooked: ['此前已入账，本次未作更改', 'Already booked; nothing was changed now'],
   removeEntrant: ['移除', 'Remove'],
   confirmRemove: [

@@ -3,60 +3,89 @@
  *
  * `Form`, `useAction` and `runAction` already hold their button, so a page only has to send its writes with `callOnce`.
  */
+import { formatTime } from './format'
 import { notify } from './notifications'
-import { UnknownOutcome, call, newId, unansweredKeys } from './session'
+import { ApiError, UnknownOutcome, call, newId, token, unansweredKeys, user } from './session'
+import { checksumOf, removeAttempt, storeAttempt, storedAttempts, type Attempt } from './unanswered'
 import { t } from './words'
 
+const RESEND_MS = 600_000 // later, the exchange may have evicted the key, or the user may mean a second payment
 const HOLD_MS = 700 // after the response; longer than a slow double click
 const NEVER_TWICE = '.buy, .sell, .once, .remove, td button, .ends button' // these ignore the second click of a double click
 
-interface KeyOptions<T> {
-  name?: 'request_id' | 'client_order_id'
-  find?: (key: string) => T | undefined // returns the result if the page has learnt it in another way
-}
-
-const keysWithPasswords: Record<string, string> = {} // by request; a password is never stored
-const beforeReload = new Set(Object.keys(sessionStorage)) // includes the requests that had no answer then
+const tabAttempts = new Map<number, Attempt>() // by checksum; this tab still lacks an answer that another tab has got
 const releases = new Set<() => void>() // of the held buttons whose work has ended
 let pressed: Element | null = null // the button whose click is being handled
 
-/** Ask before a request that may be an edited copy of one from before the reload. Throws if the user declines. */
-function confirmAfterReload(method: string, path: string): void {
-  const route = JSON.stringify([method, path]).slice(0, -1)
-  const similar = [...beforeReload].filter((request) => request.startsWith(route) && request in sessionStorage)
-  if (similar.length && !confirm(t('confirmAfterUnknown'))) throw new Error(t('unknownOutcome'))
-  for (const request of similar) beforeReload.delete(request)
+/** The user has declined a confirmation. A form then keeps its values. */
+export class Declined extends Error {
+  constructor() {
+    super(t('declined'))
+  }
 }
 
+/** Ask a question. Throws Declined unless the user agrees. */
+export function confirmOrStop(question: string): void {
+  if (!confirm(question)) throw new Declined()
+}
+
+export const confirmAfterUnknown = (time_ms: number): void =>
+  confirmOrStop(t('confirmAfterUnknown', formatTime(time_ms * 1e6, 'moment')))
+
 /**
- * Send a write with an idempotency key, unless its body has one. The same request keeps its key until the exchange has
- * answered, so the user can send it again after a lost response or a reload. Throws ApiError or NoResponse.
+ * Run `send` with an idempotency key. A recent unanswered request that is sent again unchanged gets its first key.
+ * If it is older, or if another request to that path is unanswered, ask first. The ticket's orders are `independent`,
+ * so one never asks about another.
  */
-export async function callOnce<T>(
-  method: string,
+export async function withKey<T>(
   path: string,
   body: object,
-  { name = 'request_id', find }: KeyOptions<T> = {},
+  send: (key: string) => Promise<T>,
+  { independent = false } = {},
 ): Promise<T> {
-  const unanswered = 'password' in body ? keysWithPasswords : sessionStorage
-  const request = JSON.stringify([method, path, body])
-  const earlierKey: string | undefined = unanswered[request]
-  if (!earlierKey && name === 'request_id') confirmAfterReload(method, path)
-  const key = (body as Record<string, string | undefined>)[name] ?? earlierKey ?? newId()
-  if (key === earlierKey) unansweredKeys.add(key)
-  unanswered[request] = key // first, in case the user reloads before the response
+  const checksum = checksumOf([user.peek(), path, body])
+  const stored = storedAttempts()
+  const same = tabAttempts.get(checksum) ?? stored.find((attempt) => attempt.checksum === checksum)
+  const isResend = same !== undefined && Date.now() - same.time_ms < RESEND_MS
+  if (!isResend) {
+    const others = stored.filter((attempt) => !independent && attempt.path === path && !attempt.isDismissed)
+    const doubtful = same ?? others.at(-1)
+    if (doubtful) confirmAfterUnknown(doubtful.time_ms)
+    for (const other of others) storeAttempt({ ...other, isDismissed: true })
+  }
+  const attempt = isResend ? same : { path, checksum, key: newId(), time_ms: Date.now() }
+  tabAttempts.set(checksum, attempt)
+  if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
+  const sender = token.peek()
+  const markAnswered = () => {
+    if (sender !== token.peek()) return // she has logged out, and will not see the answer
+    tabAttempts.delete(checksum)
+    removeAttempt(attempt)
+  }
+  if (isResend) unansweredKeys.add(attempt.key)
   try {
-    const result = await call<T>(method, path, { ...body, [name]: key })
-    delete unanswered[request]
-    if (earlierKey) notify('other', () => t('sentAgain'))
+    const result = await send(attempt.key)
+    markAnswered()
+    if (isResend) notify('other', () => t('sentAgain'))
     return result
   } catch (error) {
-    const isUnknown = error instanceof UnknownOutcome
-    const found = isUnknown && find?.(key)
-    if (found || !isUnknown) delete unanswered[request]
-    if (found) return found
+    if (!(error instanceof UnknownOutcome)) markAnswered()
     throw error
   }
+}
+
+/** Send a write that must not be executed twice. Its `request_id`, if any, is a payment's reference. */
+export function callOnce<T>(path: string, body: object): Promise<T> {
+  const reference = (body as { request_id?: string }).request_id
+  return withKey(path, body, async (key) => {
+    if (!reference) return call<T>('POST', path, { ...body, request_id: key })
+    if (unansweredKeys.has(key)) unansweredKeys.add(reference)
+    else unansweredKeys.delete(reference) // it was unanswered for another request, if at all
+    return call<T>('POST', path, body).catch((error: unknown) => {
+      const isReused = error instanceof ApiError && error.body.name === 'REQUEST_ID_REUSED'
+      throw isReused ? new Error(t('referenceUsed', reference)) : error
+    })
+  })
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

@@ -27,21 +27,15 @@ export function showWorking(): void {
 }
 
 /** Run a button's action once, and show its result or error. */
-export async function runAction(work: () => Promise<string | void>): Promise<void> {
+export async function runAction(work: () => Promise<string | void>, show = showResult): Promise<void> {
   showWorking()
   try {
-    showResult((await holdButton(work)) ?? t('done'))
+    show((await holdButton(work)) ?? t('done'))
   } catch (error) {
     showResult((error as Error).message, true)
   }
 }
 
 /** Run an action that trades at market. Its fills have their own toasts, so only an error adds one. */
-export async function runTrade(work: () => Promise<string>): Promise<void> {
-  showWorking()
-  try {
-    lastResult.value = { text: await holdButton(work), isError: false }
-  } catch (error) {
-    showResult((error as Error).message, true)
-  }
-}
+export const runTrade = (work: () => Promise<string>): Promise<void> =>
+  runAction(work, (text) => (lastResult.value = { text, isError: false }))

@@ -94,9 +94,10 @@ export const TEXTS = {
     'This repeated a request that had no response. It was executed only once.',
   ],
   confirmAfterUnknown: [
-    '上一次提交可能已经执行。确定作为新的请求提交？',
-    'Your last attempt may have been executed. Send this as a new request?',
+    '您在 {0} 提交的请求未收到响应，可能已经执行，请先核对。确定将本次作为新的请求提交？',
+    'Your request of {0} had no response, and may have been executed. Check that first. Send this as a new request?',
   ],
+  declined: ['已取消，未发送。', 'Cancelled. Nothing was sent.'],
   unknownOrderOutcome: [
     '未收到响应，结果未知。请先在委托列表中核对，再决定是否重试。',
     'No response: the outcome is unknown. Check your list of orders before you retry.',

@@ -1,7 +1,7 @@
 /** Order requests. New orders carry an idempotency key, so a retry never duplicates them. */
 import type { Conditional, Order, OrderResult, Position } from './api'
-import { callOnce } from './intention'
-import { ApiError, call, newId } from './session'
+import { withKey } from './intention'
+import { ApiError, UnknownOutcome, call, newId } from './session'
 import { account, heldPositions, instruments, orders, priceIn, tick, workingOrders } from './state'
 import { orderSide, t, type Word } from './words'
 
@@ -37,8 +37,14 @@ export const describeOrder = (order: Terms | Order, now: Progress): string =>
 export async function submit(terms: Terms, account_id = account.value?.account_id): Promise<OrderResult | Order> {
   const hasBracket = terms.stop_loss !== undefined || terms.take_profit !== undefined
   const path = hasBracket ? '/api/order/bracket' : '/api/order/submit'
-  const find = (key: string) => [...orders.value.values()].find((one) => one.client_order_id === key)
-  return callOnce<OrderResult | Order>('POST', path, { account_id, ...terms }, { name: 'client_order_id', find })
+  const body = { account_id, ...terms }
+  const send = (client_order_id: string) =>
+    call<OrderResult | Order>('POST', path, { ...body, client_order_id }).catch((error: unknown) => {
+      const reported = [...orders.value.values()].find((order) => order.client_order_id === client_order_id)
+      if (reported && error instanceof UnknownOutcome) return reported
+      throw error
+    })
+  return withKey(path, body, send, { independent: true })
 }
 
 /** Send a change with an idempotency key, so that it survives a failover. A full quota of keys must not block it. */

@@ -1,6 +1,6 @@
 /** Funds page: balances, deposits, withdrawals, bank transfers and transactions. */
 import { useAccountRead } from '../core/accountRead'
-import type { Flow } from '../core/api'
+import type { Account as AccountSummary, Flow } from '../core/api'
 import { callOnce } from '../core/intention'
 import { useDebouncedChange, usePages, useQuery } from '../core/queries'
 import { exactMoney, formatTime, money, percent, trend, signed } from '../core/format'
@@ -9,6 +9,7 @@ import { account, accounts, funds, me, selectAccount, reload } from '../core/sta
 import { checkDeposit } from '../core/tables'
 import { language, t, type Word } from '../core/words'
 import { accountTitle, ownContests } from '../parts/ContestBar'
+import { moneyColumn } from '../parts/columns'
 import { Form, type Values } from '../parts/Form'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
@@ -29,7 +30,7 @@ export const flowColumns = (banks: Bank[]): Column<Flow>[] => [
   { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
   { title: 'kind', of: (o) => t(o.transaction_type as Word) },
   { title: 'amount', of: net, show: (o) => signed(exactMoney(net(o)), net(o)), tone: (o) => trend(net(o)) },
-  { title: 'balance', of: (o) => o.balance_after, show: (o) => money(o.balance_after), rank: 2 },
+  moneyColumn('balance', (o) => o.balance_after, 2),
   { title: 'bank', of: (o) => banks.filter((one) => one.id === o.bank).map(bankName)[0] ?? o.bank, rank: 3 },
   { title: 'remark', of: (o) => remarkText(o.remark), rank: 3 },
 ]
@@ -46,17 +47,18 @@ export default function Account() {
     async ({ amount, direction, ...others }: Values) => {
       if (Number(amount) <= 0) throw new Error(t('amountNotPositive'))
       if (path === 'deposit' || direction === 'bank_in') checkDeposit(Number(amount))
-      const moved = await callOnce<{ balance: number | null }>('POST', `/api/account/${path}`, {
+      const moved = await callOnce<{ balance: number | null }>(`/api/account/${path}`, {
         ...others,
         account_id: id,
         amount: direction === 'bank_out' ? -Number(amount) : amount,
       })
       refetch()
       await reload()
-      return moved.balance === null ? undefined : `${t('balance')}: ${money(moved.balance)}`
+      const done = `${t('done')}: ${exactMoney(Number(amount))}`
+      return moved.balance === null ? done : `${done}; ${t('balance')}: ${money(moved.balance)}`
     }
   const open = async (values: Values) => {
-    const made = await callOnce<{ account_id: string }>('POST', '/api/account/open', {
+    const made = await callOnce<{ account_id: string }>('/api/account/open', {
       ...values,
       user_id: me.value!.user_id,
     })
@@ -136,7 +138,7 @@ export default function Account() {
         </Panel>
       </div>
       {accounts.value.length > 1 && (
-        <List
+        <List<AccountSummary>
           name="accounts"
           rows={accounts.value}
           id={(one) => one.account_id}
@@ -144,9 +146,9 @@ export default function Account() {
           columns={[
             { title: 'account', of: (o) => o.account_id, tone: (o) => (o.account_id === id ? 'main' : '') },
             { title: 'name', of: (o) => o.account_name },
-            { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
-            { title: 'available', of: (o) => o.available, show: (o) => money(o.available) },
-            { title: 'margin', of: (o) => o.margin, show: (o) => money(o.margin), rank: 2 },
+            moneyColumn('balance', (o) => o.balance),
+            moneyColumn('available', (o) => o.available),
+            moneyColumn('margin', (o) => o.margin, 2),
             { title: 'riskRatio', of: (o) => o.risk_ratio, show: (o) => percent(o.risk_ratio), rank: 2 },
           ]}
         />

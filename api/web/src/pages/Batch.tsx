@@ -3,6 +3,7 @@ import { useRef } from 'preact/hooks'
 import type { OrderTable } from '../core/api'
 import { forgetSentRows, isToSend, marginOf, previewRows, sendRows, sentRows, type Row } from '../core/batch'
 import { money } from '../core/format'
+import { confirmOrStop } from '../core/intention'
 import { call } from '../core/session'
 import { account } from '../core/state'
 import { privateSignal } from '../core/storage'
@@ -61,7 +62,7 @@ export default function Batch() {
   }
   const send = async () => {
     const large = toSend.filter(({ terms }) => terms.volume > confirmAbove.value).map(({ line }) => line)
-    if (large.length && !confirm(t('confirmLargeRows', confirmAbove.value, large.join(', ')))) return t('notSentYet')
+    if (large.length) confirmOrStop(t('confirmLargeRows', confirmAbove.value, large.join(', ')))
     return sendRows(id, rows, (rows) => (lastPreview.value = { ...shown!, rows }))
   }
   return (

@@ -6,6 +6,7 @@ import { hasEnded } from '../core/products'
 import { account, instruments, lastPrice } from '../core/state'
 import { t, type Word } from '../core/words'
 import { accountTitle } from '../parts/ContestBar'
+import { moneyColumn } from '../parts/columns'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { InstrumentLink } from '../parts/AccountTables'
@@ -64,15 +65,15 @@ export default function Costs() {
       />
       {margin && margin.positions.length > 0 && (
         <Panel title="margin" wide>
-          <List
+          <List<ReturnType<typeof chargedOnce>[number]>
             name="margin"
             rows={chargedOnce(margin.positions)}
             id={(one) => one.instrument_id}
             columns={[
               { title: 'instrument', of: (o) => o.instrument_id, show: (o) => <InstrumentLink id={o.instrument_id} /> },
-              { title: 'marginOfLong', of: (o) => o.margin_long, show: (o) => money(o.margin_long) },
-              { title: 'marginOfShort', of: (o) => o.margin_short, show: (o) => money(o.margin_short) },
-              { title: 'charged', of: (o) => o.charged, show: (o) => money(o.charged) },
+              moneyColumn('marginOfLong', (o) => o.margin_long),
+              moneyColumn('marginOfShort', (o) => o.margin_short),
+              moneyColumn('charged', (o) => o.charged),
             ]}
           />
         </Panel>
@@ -125,14 +126,14 @@ export default function Costs() {
       {charging.length > 0 && (
         <Panel title="orderFees" wide>
           <p class="dim">{t('aboutOrderFees')}</p>
-          <List
+          <List<Instrument>
             name="order-fees"
             rows={charging}
             id={(one) => one.instrument_id}
             columns={[
               { title: 'instrument', of: (o) => o.instrument_id, show: (o) => <InstrumentLink id={o.instrument_id} /> },
               { title: 'messagesToday', of: (o) => due(o)?.messages ?? 0 },
-              { title: 'feeDue', of: (o) => due(o)?.fee ?? 0, show: (o) => money(due(o)?.fee ?? 0) },
+              moneyColumn('feeDue', (o) => due(o)?.fee ?? 0),
               { title: 'feePerMessage', of: tiers },
             ]}
           />

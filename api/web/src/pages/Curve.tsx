@@ -6,7 +6,8 @@ import { useSettledQuery } from '../core/settled'
 import { account } from '../core/state'
 import { t } from '../core/words'
 import { accountTitle } from '../parts/ContestBar'
-import { Page, Pairs, Loading } from '../parts/Layout'
+import { moneyColumn, profitColumn, returnColumn } from '../parts/columns'
+import { Page, Pairs, LoadingPage } from '../parts/Layout'
 import { EquityLine, Line } from '../parts/Line'
 import { List } from '../parts/List'
 
@@ -23,12 +24,7 @@ function drawdowns(points: EquityCurve['points']): number[] {
 export default function Curve() {
   const id = account.value?.account_id
   const { data, error } = useSettledQuery<EquityCurve>(id && `/api/account/${id}/equity-curve`)
-  if (!data)
-    return (
-      <Page title="curve">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!data) return <LoadingPage title="curve" error={error} />
   const { points, statistics: sums } = data
   const drawdown = drawdowns(points)
   const days = points.map((one, i) => ({ ...one, drawdown: drawdown[i]! })).reverse()
@@ -64,7 +60,7 @@ export default function Curve() {
             show={percent}
             floor={0}
           />
-          <List
+          <List<(typeof days)[number]>
             name="days"
             rows={days}
             id={(one) => one.date}
@@ -74,20 +70,9 @@ export default function Curve() {
                 of: (o) => o.date,
                 show: (o) => <a href={href('statements', o.date)}>{o.date}</a>,
               },
-              { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
-              {
-                title: 'dayProfit',
-                of: (o) => o.daily_profit,
-                show: (o) => signed(money(o.daily_profit), o.daily_profit),
-                tone: (o) => trend(o.daily_profit),
-              },
-              {
-                title: 'dayReturn',
-                of: (o) => o.daily_profit_rate,
-                show: (o) => signed(percent(o.daily_profit_rate), o.daily_profit_rate ?? 0),
-                tone: (o) => trend(o.daily_profit_rate),
-                rank: 2,
-              },
+              moneyColumn('balance', (o) => o.balance),
+              profitColumn('dayProfit', (o) => o.daily_profit),
+              returnColumn('dayReturn', (o) => o.daily_profit_rate, 2),
               { title: 'drawdown', of: (o) => o.drawdown, show: (o) => percent(o.drawdown), rank: 2 },
             ]}
           />

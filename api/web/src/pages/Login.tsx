@@ -29,14 +29,14 @@ async function logInAs(username: string, password: string, code = ''): Promise<v
 }
 
 async function register({ username, password }: Values): Promise<void> {
-  await callOnce('POST', '/api/auth/register', { username, password })
+  await callOnce('/api/auth/register', { username, password })
   await logInAs(String(username), String(password))
 }
 
 /** Create a demo user with a funded account. The settings page shows the password. */
 async function startDemo(): Promise<void> {
   const [username, password] = [`visitor-${newId().slice(0, 8)}`, newId()]
-  await callOnce('POST', '/api/auth/register', { username, password })
+  await callOnce('/api/auth/register', { username, password })
   const { token, user_id } = await call<LoginAnswer>('POST', '/api/auth/login', { username, password })
   saveDemoLogin(user_id, { username, password })
   await call(

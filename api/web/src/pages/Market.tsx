@@ -2,16 +2,7 @@
 import { useEffect } from 'preact/hooks'
 import type { Instrument } from '../core/api'
 import { percent, price, trend, signed, integer } from '../core/format'
-import {
-  exchangeName,
-  exchangesOf,
-  grouped,
-  groupName,
-  hasEnded,
-  instrumentName,
-  matching,
-  phaseName,
-} from '../core/products'
+import { exchangeName, exchangesOf, grouped, groupName, hasEnded, instrumentName, phaseName } from '../core/products'
 import { filter, route } from '../core/route'
 import { useQuery } from '../core/queries'
 import { instruments, tick, updateInstruments, watchTicks } from '../core/state'
@@ -24,7 +15,7 @@ import { MainMark } from '../parts/MainMark'
 import { openInstrument } from '../parts/Shell'
 
 const PHASE_MS = 5_000 // polling interval for phases and new listings
-const LIVE_MAX = 100 // rows that update live; the rest are polled
+const PAGE_SIZE = 100 // rows, which all update live
 
 type Listed = { instruments: Instrument[] }
 
@@ -153,8 +144,6 @@ export default function Market() {
     ),
     exchanges,
   )
-  const names = (needle ? matching(shown, needle) : shown).slice(0, LIVE_MAX).map((one) => one.instrument_id)
-  useEffect(() => watchTicks(names), [names.join()])
   // If all prices are simulated, the page's title says so once.
   const hasOtherPrices = shown.some((one) => !one.simulated && one.volume > 0)
   const mark = (one: Instrument) => {
@@ -179,6 +168,8 @@ export default function Market() {
           rows={mainOnly && !fresh ? undefined : shown}
           error={error}
           group={groupName}
+          pageSize={PAGE_SIZE}
+          watch={watchTicks}
           columns={[codeColumn(hasOtherPrices), ...COLUMNS]}
           id={(one) => one.instrument_id}
           open={(one) => openInstrument(one.instrument_id)}

@@ -1,10 +1,9 @@
 /** Open positions, with controls to close them in full or in part. */
 import type { Lot } from '../core/api'
-import { money, signed, trend } from '../core/format'
 import { useDebouncedChange, useQuery } from '../core/queries'
 import { account, heldPositions, priceIn } from '../core/state'
-import { t } from '../core/words'
 import { accountTitle } from '../parts/ContestBar'
+import { POSITION_SIDE, profitColumn } from '../parts/columns'
 import { Page, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { CloseAll, Positions } from '../parts/AccountTables'
@@ -13,20 +12,11 @@ const PROFIT_MS = 3_000 // polling interval for the lots' profits
 
 const LOTS: Column<Lot>[] = [
   { title: 'instrument', of: (o) => o.instrument_id },
-  {
-    title: 'positionSide',
-    of: (o) => t(o.side === 'LONG' ? 'long' : 'short'),
-    tone: (o) => (o.side === 'LONG' ? 'up' : 'down'),
-  },
+  POSITION_SIDE,
   { title: 'openDay', of: (o) => o.open_day, rank: 2 },
   { title: 'volume', of: (o) => o.volume },
   { title: 'openPrice', of: (o) => o.open_price, show: (o) => priceIn(o.instrument_id, o.open_price) },
-  {
-    title: 'floatProfit',
-    of: (o) => o.float_profit,
-    show: (o) => signed(money(o.float_profit), o.float_profit),
-    tone: (o) => trend(o.float_profit),
-  },
+  profitColumn('floatProfit', (o) => o.float_profit),
 ]
 
 /** The account's positions fill by fill, oldest first. */

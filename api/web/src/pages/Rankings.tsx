@@ -1,10 +1,11 @@
 /** Account rankings. Only users who may view all accounts see the ids of other accounts. */
 import type { Ranked } from '../core/api'
 import { useQuery } from '../core/queries'
-import { money, percent, trend, signed, integer } from '../core/format'
+import { integer } from '../core/format'
 import { filter, href, route } from '../core/route'
 import { accounts, hasPermission } from '../core/state'
 import { t } from '../core/words'
+import { moneyColumn, profitColumn, returnColumn } from '../parts/columns'
 import { Choice, Page } from '../parts/Layout'
 import { List } from '../parts/List'
 
@@ -54,7 +55,7 @@ export default function Rankings() {
       <p class="dim">
         {t('idleComeLast')} {!hasPermission('ViewAllAccounts') && t('aboutRankings')}
       </p>
-      <List
+      <List<Ranked>
         name="rankings"
         rows={data?.rankings}
         total={data?.total ?? 0}
@@ -72,16 +73,11 @@ export default function Rankings() {
               ]
             : []),
           { title: 'account', of: (o) => o.account_id, show: linked, tone: (o) => (mine(o) ? 'main' : 'dim') },
-          { title: 'profit', of: (o) => o.pnl, show: (o) => signed(money(o.pnl), o.pnl), tone: (o) => trend(o.pnl) },
-          {
-            title: 'totalReturn',
-            of: (o) => o.pnl_ratio,
-            show: (o) => signed(percent(o.pnl_ratio), o.pnl_ratio ?? 0),
-            tone: (o) => trend(o.pnl_ratio),
-          },
+          profitColumn('profit', (o) => o.pnl),
+          returnColumn('totalReturn', (o) => o.pnl_ratio),
           { title: 'trades', of: (o) => o.trade_count, rank: 2 },
           { title: 'volume', of: (o) => o.volume, show: (o) => integer(o.volume), rank: 2 },
-          { title: 'fee', of: (o) => o.commission, show: (o) => money(o.commission), rank: 3 },
+          moneyColumn('fee', (o) => o.commission, 3),
         ]}
       />
     </Page>

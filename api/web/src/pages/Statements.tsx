@@ -8,7 +8,8 @@ import { useSettledQuery } from '../core/settled'
 import { account, me, priceIn } from '../core/state'
 import { orderSide, t } from '../core/words'
 import { accountTitle } from '../parts/ContestBar'
-import { Choice, Page, Pairs, Panel, Loading } from '../parts/Layout'
+import { POSITION_SIDE, moneyColumn } from '../parts/columns'
+import { Choice, Page, Pairs, Panel, Loading, LoadingPage } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { Paper } from '../parts/Paper'
 
@@ -23,31 +24,27 @@ const TRADES: Column<StatementTrade>[] = [
   { title: 'side', of: orderSide, tone: (o) => (o.direction === 'BUY' ? 'up' : 'down') },
   { title: 'price', of: (o) => o.price, show: (o) => priceIn(o.instrument_id, o.price) },
   { title: 'volume', of: (o) => o.volume },
-  { title: 'fee', of: (o) => o.commission, show: (o) => money(o.commission) },
-  { title: 'closeProfitMarked', of: (o) => o.close_profit, show: (o) => money(o.close_profit) },
+  moneyColumn('fee', (o) => o.commission),
+  moneyColumn('closeProfitMarked', (o) => o.close_profit),
 ]
 
 const POSITIONS: Column<StatementPosition>[] = [
   { title: 'instrument', of: (o) => o.instrument_id },
-  {
-    title: 'positionSide',
-    of: (o) => t(o.side === 'LONG' ? 'long' : 'short'),
-    tone: (o) => (o.side === 'LONG' ? 'up' : 'down'),
-  },
+  POSITION_SIDE,
   { title: 'volume', of: (o) => o.volume },
   {
     title: 'settlementPrice',
     of: (o) => o.settlement_price,
     show: (o) => priceIn(o.instrument_id, o.settlement_price),
   },
-  { title: 'positionProfit', of: (o) => o.position_profit, show: (o) => money(o.position_profit) },
-  { title: 'margin', of: (o) => o.margin, show: (o) => money(o.margin) },
+  moneyColumn('positionProfit', (o) => o.position_profit),
+  moneyColumn('margin', (o) => o.margin),
 ]
 
 const ORDER_FEES: Column<StatementText['order_fees'][number]>[] = [
   { title: 'instrument', of: (o) => o.instrument_id },
   { title: 'orderMessages', of: (o) => o.messages },
-  { title: 'fee', of: (o) => o.fee, show: (o) => money(o.fee) },
+  moneyColumn('fee', (o) => o.fee),
 ]
 
 export default function Statements({ path }: { path: string[] }) {
@@ -55,12 +52,7 @@ export default function Statements({ path }: { path: string[] }) {
   const { data: curve, error } = useSettledQuery<EquityCurve>(id && `/api/account/${id}/equity-curve`)
   const days = (curve?.points ?? []).map((one) => one.date).reverse()
   const day = path[0] ?? days[0]
-  if (!curve)
-    return (
-      <Page title="statements">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!curve) return <LoadingPage title="statements" error={error} />
   return (
     <Page
       title="statements"

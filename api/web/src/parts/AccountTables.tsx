@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks'
 import type { Conditional, Order, Position, Trade } from '../core/api'
 import { isWaiting, kindOf, legsOfOrder, legsOfPosition, protectedLots } from '../core/conditionals'
-import { formatTime, money, price, trend, signed } from '../core/format'
+import { formatTime, price } from '../core/format'
 import { runAction, runTrade, showResult } from '../core/results'
 import { go, href } from '../core/route'
 import { instrumentOf } from '../core/instruments'
@@ -19,6 +19,7 @@ import {
 } from '../core/trading'
 import { inLanguage, orderSide, t, type Word } from '../core/words'
 import { bracketTarget, describeLegs } from './BracketDialog'
+import { POSITION_SIDE, moneyColumn, profitColumn } from './columns'
 import { List, type Column } from './List'
 import { NumberInput } from './NumberInput'
 
@@ -153,14 +154,6 @@ function tradeSide(trade: Trade): string {
   return notes.length ? `${direction(trade)} (${notes.join(', ')})` : direction(trade)
 }
 
-const profitColumn = (title: Word, of: (trade: Trade) => number): Column<Trade> => ({
-  title,
-  of,
-  show: (o) => signed(money(of(o)), of(o)),
-  tone: (o) => trend(of(o)),
-  rank: 2,
-})
-
 /** The columns of trades from the history. A profit counts from the opening price, also for lots held overnight. */
 export const TRADES: Column<Trade>[] = [
   { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment'), show: (o) => shortTime(o.trade_time_ns) },
@@ -172,14 +165,14 @@ export const TRADES: Column<Trade>[] = [
   },
   { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
   { title: 'volume', of: (o) => o.volume },
-  { title: 'fee', of: (o) => o.commission, show: (o) => money(o.commission), rank: 2 },
-  profitColumn('closeProfitByTrade', (o) => o.close_profit_by_trade ?? o.close_profit),
+  moneyColumn('fee', (o) => o.commission, 2),
+  profitColumn('closeProfitByTrade', (o) => o.close_profit_by_trade ?? o.close_profit, 2),
   { title: 'orderId', of: (o) => o.order_id, rank: 3, tone: () => 'dim' },
 ]
 
 /** The columns of recent trades, which know only their profit since the last settlement. */
 export const RECENT_TRADES = TRADES.map((one) =>
-  one.title === 'closeProfitByTrade' ? profitColumn('profitToday', (o) => o.close_profit) : one,
+  one.title === 'closeProfitByTrade' ? profitColumn<Trade>('profitToday', (o) => o.close_profit, 2) : one,
 )
 
 export interface Side {
@@ -207,7 +200,7 @@ const POSITIONS: Column<Side>[] = [
     of: (o) => o.position.instrument_id,
     show: (o) => <InstrumentLink id={o.position.instrument_id} />,
   },
-  { title: 'positionSide', of: (o) => t(o.side), tone: (o) => (o.side === 'long' ? 'up' : 'down') },
+  POSITION_SIDE,
   { title: 'volume', of: (o) => o.volume },
   { title: 'today', of: (o) => o.position[`volume_${o.side}_today`], rank: 2 },
   {
@@ -221,18 +214,8 @@ const POSITIONS: Column<Side>[] = [
     show: (o) => price(lastPrice(o.position.instrument_id), tickOf(o.position.instrument_id)),
     rank: 2,
   },
-  {
-    title: 'floatProfit',
-    of: unrealized,
-    show: (o) => signed(money(unrealized(o)), unrealized(o)),
-    tone: (o) => trend(unrealized(o)),
-  },
-  {
-    title: 'margin',
-    of: (o) => o.position[`margin_${o.side}`],
-    show: (o) => money(o.position[`margin_${o.side}`]),
-    rank: 3,
-  },
+  profitColumn('floatProfit', unrealized),
+  moneyColumn('margin', (o) => o.position[`margin_${o.side}`], 3),
 ]
 
 function PositionActions({ one }: { one: Side }) {

@@ -1,6 +1,6 @@
 /** The state of an action that reports its result beside its button. */
 import { useState } from 'preact/hooks'
-import { holdButton } from '../core/intention'
+import { Declined, holdButton } from '../core/intention'
 import { t } from '../core/words'
 
 interface State {
@@ -24,7 +24,11 @@ export function useAction(): Action {
     try {
       setState({ busy: false, message: (await holdButton(work)) ?? t('done') })
     } catch (error) {
-      setState({ busy: false, message: (error as Error).message, error: error as Error })
+      setState({
+        busy: false,
+        message: (error as Error).message,
+        error: error instanceof Declined ? undefined : (error as Error),
+      })
     }
   }
   return { ...state, run, clear: () => setState(IDLE) }

@@ -22,6 +22,7 @@ export { Intraday } from './Intraday'
 
 const ON_PRICES = new Set<string>(['MA', 'EMA', 'BOLL'])
 const TICKS_MIN = 6 // of the price axis, so that a flat market has labels too
+const MARK = { width: 26, height: 13 } // of a fill, in pixels
 
 registerIndicator({
   name: 'OI',
@@ -40,26 +41,39 @@ registerOverlay<(scale: Scale) => void>({
     return []
   },
 })
-registerOverlay<{ text: string; buys: boolean; color: string }>({
-  name: 'fill',
+// The user's fills. Those of one side that would overprint each other share a mark.
+registerOverlay<Trade[]>({
+  name: 'fills',
   totalStep: 2,
-  createPointFigures: ({ coordinates: [at], overlay: { extendData } }) =>
-    at
-      ? [
-          {
-            type: 'text',
-            ignoreEvent: true,
-            attrs: {
-              x: at.x,
-              y: at.y + (extendData.buys ? 8 : -8),
-              text: extendData.text,
-              align: 'center',
-              baseline: extendData.buys ? 'top' : 'bottom',
-            },
-            styles: { color: extendData.color, backgroundColor: 'transparent', borderColor: 'transparent', size: 11 },
-          },
-        ]
-      : [],
+  createPointFigures: ({ coordinates, overlay }) => {
+    const marks: { x: number; y: number; buys: boolean; lots: number }[] = []
+    for (const [index, { x, y }] of coordinates.entries()) {
+      const { direction, volume } = overlay.extendData[index]!
+      const buys = direction === 'BUY'
+      const near = marks.find(
+        (mark) => mark.buys === buys && Math.abs(mark.x - x) < MARK.width && Math.abs(mark.y - y) < MARK.height,
+      )
+      if (near) near.lots += volume
+      else marks.push({ x, y, buys, lots: volume })
+    }
+    return marks.map(({ x, y, buys, lots }) => ({
+      type: 'text',
+      ignoreEvent: true,
+      attrs: {
+        x,
+        y: y + (buys ? 8 : -8),
+        text: `${buys ? '▲' : '▼'}${lots}`,
+        align: 'center',
+        baseline: buys ? 'top' : 'bottom',
+      },
+      styles: {
+        color: colour(buys ? '--up' : '--down'),
+        backgroundColor: 'transparent',
+        borderColor: 'transparent',
+        size: 11,
+      },
+    }))
+  },
 })
 
 // A line before the first bar of each date. Bars of different days join without a gap.
@@ -261,18 +275,10 @@ export function Chart(props: Props) {
 
   useEffect(() => {
     const chart = chartRef.current!
-    chart.removeOverlay({ name: 'fill' })
-    for (const trade of trades.slice(0, 100)) {
-      const buys = trade.direction === 'BUY'
-      const color = colour(buys ? '--up' : '--down')
-      const extendData = { text: `${buys ? '▲' : '▼'}${trade.volume}`, buys, color }
-      chart.createOverlay({
-        name: 'fill',
-        lock: true,
-        points: [{ timestamp: trade.trade_time_ns / 1e6, value: trade.price }],
-        extendData,
-      })
-    }
+    const fills = trades.slice(0, 100)
+    const points = fills.map((trade) => ({ timestamp: trade.trade_time_ns / 1e6, value: trade.price }))
+    chart.removeOverlay({ name: 'fills' })
+    if (fills.length) chart.createOverlay({ name: 'fills', lock: true, points, extendData: fills })
   }, [trades, instrument, period, tick])
 
   return (

@@ -3,7 +3,7 @@ import type { Conditional, Instrument } from '../core/api'
 import { useState } from 'preact/hooks'
 import { cancelConditional, checkNotReached, pendingConditionals } from '../core/conditionals'
 import { fetchInstrument } from '../core/instruments'
-import { callOnce } from '../core/intention'
+import { withKey } from '../core/intention'
 import { useQuery, useChannel } from '../core/queries'
 import { runAction } from '../core/results'
 import { call } from '../core/session'
@@ -75,7 +75,10 @@ export function Conditionals({
       condition_type: 'PRICE_TOUCH',
       order_type: values.limit_price === undefined ? 'MARKET' : 'LIMIT',
     }
-    const placed = await callOnce<Conditional>('POST', '/api/order/conditional', order, { name: 'client_order_id' })
+    const path = '/api/order/conditional'
+    const placed = await withKey(path, order, (key) =>
+      call<Conditional>('POST', path, { ...order, client_order_id: key }),
+    )
     refetch()
     return `${placed.conditional_order_id} ${instrument_id} ${t(placed.status as Word)}${placed.warning ? `. ${inLanguage([placed.warning_zh ?? placed.warning, placed.warning])}` : ''}`
   }

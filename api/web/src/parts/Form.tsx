@@ -1,6 +1,7 @@
 /** Generic command form, with validation, a result line and a typed confirmation for irreversible actions. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import { confirmAfterUnknown } from '../core/intention'
 import { ApiError, UnknownOutcome } from '../core/session'
 import { parseNumber } from '../core/tables'
 import { t, type Word } from '../core/words'
@@ -40,17 +41,16 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
   const { busy, message, error, run } = useAction()
   const [locked, setLocked] = useState(false)
   const box = useRef<HTMLFormElement>(null)
-  const doubt = useRef<{ resendable: string }>(undefined) // set while an attempt's outcome is unknown
+  const unanswered_ms = useRef(0) // the time of an unanswered attempt that had no idempotency key
   const submit = async () => {
     const form = box.current!
     const values = read(fields, form)
     if (danger && (form.elements.namedItem('confirmation') as HTMLInputElement).value !== danger)
       throw new Error(`${t('typeName')} ${danger}`)
-    const request = JSON.stringify(values)
-    if (doubt.current && doubt.current.resendable !== request && !confirm(t('confirmAfterUnknown'))) return ''
-    doubt.current = undefined
+    if (unanswered_ms.current) confirmAfterUnknown(unanswered_ms.current)
+    unanswered_ms.current = 0
     const result = await send(values).catch((failure: unknown) => {
-      if (failure instanceof UnknownOutcome) doubt.current = { resendable: failure.hasKey ? request : '' }
+      if (failure instanceof UnknownOutcome && !failure.hasKey) unanswered_ms.current = Date.now()
       throw failure
     })
     if (!keep) form.reset()

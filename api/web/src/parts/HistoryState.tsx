@@ -1,7 +1,6 @@
 /** Shows whether a node has the whole history. Only the node itself knows that. */
-import { useEffect, useState } from 'preact/hooks'
 import type { Cluster } from '../core/api'
-import { fetchStatus } from '../core/session'
+import { useStatuses } from '../core/members'
 import { t } from '../core/words'
 
 const EVERY_MS = 2_000
@@ -13,14 +12,6 @@ export function HistoryState({ status }: { status: Cluster }) {
 
 /** The history state of the member at `url`, polled from that member. */
 export function MemberHistory({ url }: { url: string }) {
-  const [status, show] = useState<Cluster>()
-  useEffect(() => {
-    const poll = () => {
-      if (!document.hidden) void fetchStatus(url).then(show)
-    }
-    const timer = setInterval(poll, EVERY_MS)
-    poll()
-    return () => clearInterval(timer)
-  }, [url])
+  const [status] = useStatuses([url], EVERY_MS)
   return status?.applied_index ? <HistoryState status={status} /> : null
 }

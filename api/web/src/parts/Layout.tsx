@@ -89,6 +89,14 @@ export function Loading({ error }: { error: string }) {
   return error ? <p role="alert">{error}</p> : <p class="empty">…</p>
 }
 
+export function LoadingPage({ title, error }: { title: Word; error: string }) {
+  return (
+    <Page title={title}>
+      <Loading error={error} />
+    </Page>
+  )
+}
+
 /** Segmented control that selects one of a few values. */
 export function Choice<T extends string>({
   label,

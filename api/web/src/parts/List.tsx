@@ -1,6 +1,6 @@
 /** Generic table with responsive columns, CSV export, and sorting and filtering stored in the URL. */
 import { Fragment, type ComponentChildren } from 'preact'
-import { useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { filter, route } from '../core/route'
 import { saveCsv, searchText } from '../core/tables'
 import { t, type Word } from '../core/words'
@@ -29,6 +29,7 @@ interface Props<T> {
   group?: (row: T) => string // the heading above consecutive rows, while no column sorts them
   exportable?: boolean // false hides the CSV button
   pageSize?: number // rows on one page; the CSV file has all pages
+  watch?: (ids: string[]) => () => void // subscribes to the rows on the page, and returns how to unsubscribe
   search?: { name: string; hint: Word } // the caller searches on the server, for this URL parameter
   small?: boolean // compact variant without a toolbar
 }
@@ -50,6 +51,7 @@ export function List<T>({
   group,
   exportable = true,
   pageSize = Infinity,
+  watch,
   search,
 }: Props<T>) {
   const query = small ? new URLSearchParams() : route.value.query
@@ -67,6 +69,8 @@ export function List<T>({
   const [chosen, choose] = useState({ view, first: 0 })
   const first = chosen.view === view && chosen.first < shown.length ? chosen.first : 0
   const page = shown.slice(first, first + pageSize)
+  const watched = watch ? page.map(id).sort() : []
+  useEffect(() => watch?.(watched), [watched.join()])
   const pageButton = (label: Word, start: number) => (
     <button type="button" disabled={start < 0 || start >= shown.length} onClick={() => choose({ view, first: start })}>
       {t(label)}

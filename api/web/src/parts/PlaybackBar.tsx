@@ -21,9 +21,7 @@ let shown = 0 // the number of the request whose response is shown
 /** Send a request whose response is the playback's status. A response that a later one has overtaken is dropped. */
 async function request(method: string, path: string, body?: object): Promise<void> {
   const number = ++requests
-  const status = await (path.endsWith('/step')
-    ? callOnce<Playback>(method, path, body!)
-    : call<Playback>(method, path, body))
+  const status = await (path.endsWith('/step') ? callOnce<Playback>(path, body!) : call<Playback>(method, path, body))
   if (number < shown) return
   shown = number
   playback.value = status

@@ -2,13 +2,15 @@
 import type { VNode } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
 import type { AccountEffect, ChangePreview, Cluster, MonthChange, SettlementPreview as Preview } from '../core/api'
-import { money, percent, signed, trend } from '../core/format'
+import { money, percent } from '../core/format'
+import { Declined } from '../core/intention'
 import { useQuery } from '../core/queries'
 import { href } from '../core/route'
 import { call } from '../core/session'
 import { t, type Word } from '../core/words'
 import { mayCloseMarket } from '../pages/admin/marketControl'
 import { personColumn } from '../pages/admin/People'
+import { moneyColumn, profitColumn } from './columns'
 import { Loading, Pairs, Panel } from './Layout'
 import { List } from './List'
 
@@ -44,7 +46,7 @@ function Effects({
           </small>
         )}
       </h2>
-      <List
+      <List<AccountEffect>
         small
         name={t(name)}
         rows={rows}
@@ -52,17 +54,8 @@ function Effects({
         id={(one) => one.account_id}
         columns={[
           personColumn<AccountEffect>('account', (o) => o.account_id),
-          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance), rank: 2 },
-          ...(prices
-            ? [
-                {
-                  title: 'balanceChange',
-                  of: (o: AccountEffect) => o.balance_change,
-                  show: (o: AccountEffect) => signed(money(o.balance_change), o.balance_change),
-                  tone: (o: AccountEffect) => trend(o.balance_change),
-                } as const,
-              ]
-            : []),
+          moneyColumn('balance', (o) => o.balance, 2),
+          ...(prices ? [profitColumn<AccountEffect>('balanceChange', (o) => o.balance_change)] : []),
           {
             title: 'margin',
             of: (o) => o.margin,
@@ -160,7 +153,8 @@ const effectOf = ({ changes, month_changes, liquidations_total }: ChangePreview)
   JSON.stringify([changes, month_changes, liquidations_total > 0])
 
 /**
- * Return a dialog to render, and a function that previews a change in it and resolves to whether the user confirmed.
+ * Return a dialog to render, and a function that previews a change in it and asks the user to confirm.
+ * That function resolves to false if nothing would change, and throws Declined if the user declines.
  * If the change would do something else by then, it asks again. With `byMonth`, the dialog names the months that change.
  */
 export function useChangeConfirmation(
@@ -176,7 +170,7 @@ export function useChangeConfirmation(
       if (!preview.changes.length && !preview.month_changes?.length) return false
       if (effectOf(preview) === confirmed) return true
       const isAgain = confirmed !== ''
-      if (!(await new Promise<boolean>((answer) => set({ preview, isAgain, answer })))) return false
+      if (!(await new Promise<boolean>((answer) => set({ preview, isAgain, answer })))) throw new Declined()
       confirmed = effectOf(preview)
     }
   }

@@ -1,12 +1,13 @@
 /** Any account's positions, trades, transactions and statements, for an administrator. */
 import { useState } from 'preact/hooks'
 import type { EquityCurve, Position, Trade, TradingDay, Transaction } from '../../core/api'
-import { money, price, signed, trend } from '../../core/format'
+import { price } from '../../core/format'
 import { usePages, useQuery } from '../../core/queries'
 import { useSettledQuery } from '../../core/settled'
 import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
-import { sides, tickOf, TRADES } from '../../parts/AccountTables'
+import { sides, tickOf, TRADES, type Side } from '../../parts/AccountTables'
+import { POSITION_SIDE, moneyColumn, profitColumn } from '../../parts/columns'
 import { Loading } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
 import { List, type Column } from '../../parts/List'
@@ -17,13 +18,13 @@ import { personColumn } from './People'
 
 export function AccountPositions({ rows }: { rows: Position[] }) {
   return (
-    <List
+    <List<Side>
       name="positions"
       rows={sides(rows)}
       id={(o) => o.position.instrument_id + o.side}
       columns={[
         { title: 'instrument', of: (o) => o.position.instrument_id },
-        { title: 'positionSide', of: (o) => t(o.side), tone: (o) => (o.side === 'long' ? 'up' : 'down') },
+        POSITION_SIDE,
         { title: 'volume', of: (o) => o.volume },
         {
           title: 'entryPrice',
@@ -31,18 +32,8 @@ export function AccountPositions({ rows }: { rows: Position[] }) {
           show: (o) => price(o.position[`open_price_${o.side}`], tickOf(o.position.instrument_id)),
           rank: 2,
         },
-        {
-          title: 'floatProfit',
-          of: (o) => o.position[`float_profit_${o.side}`],
-          show: (o) => signed(money(o.position[`float_profit_${o.side}`]), o.position[`float_profit_${o.side}`]),
-          tone: (o) => trend(o.position[`float_profit_${o.side}`]),
-        },
-        {
-          title: 'margin',
-          of: (o) => o.position[`margin_${o.side}`],
-          show: (o) => money(o.position[`margin_${o.side}`]),
-          rank: 2,
-        },
+        profitColumn('floatProfit', (o) => o.position[`float_profit_${o.side}`]),
+        moneyColumn('margin', (o) => o.position[`margin_${o.side}`], 2),
       ]}
     />
   )

@@ -8,8 +8,9 @@ import { call } from '../../core/session'
 import { hasPermission } from '../../core/state'
 import { checkDeposit } from '../../core/tables'
 import { t, type Word } from '../../core/words'
+import { moneyColumn } from '../../parts/columns'
 import { Form, type Field, type Values } from '../../parts/Form'
-import { Choice, Page, Pairs, Panel, Loading } from '../../parts/Layout'
+import { Choice, Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ORDERS } from '../../parts/AccountTables'
 import { AccountPositions, AccountStatements, AccountTrades, AccountTransactions } from './AccountRecords'
@@ -58,7 +59,7 @@ function All() {
   )
   return (
     <Page title="accounts">
-      <List
+      <List<AccountRow>
         name="accounts"
         search={{ name: 'find', hint: hasPermission('ViewUsers') ? 'findAccount' : 'findAccountWithoutOwner' }}
         pageSize={PAGE_SIZE}
@@ -80,9 +81,9 @@ function All() {
           { title: 'account', of: (o) => o.account_id, tone: () => 'dim', rank: 2 },
           { title: 'name', of: (o) => o.account_name, rank: 3 },
           { ...badgeColumn('status', statusOf, toneOfStatus), rank: 2 },
-          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance) },
-          { title: 'available', of: (o) => o.available, show: (o) => money(o.available), rank: 2 },
-          { title: 'margin', of: (o) => o.margin, show: (o) => money(o.margin), rank: 2 },
+          moneyColumn('balance', (o) => o.balance),
+          moneyColumn('available', (o) => o.available, 2),
+          moneyColumn('margin', (o) => o.margin, 2),
           {
             title: 'riskRatio',
             of: (o) => o.risk_ratio,
@@ -140,12 +141,7 @@ function One({ id }: { id: string }) {
     payment_needed: number | null
     in_contest: boolean
   }>(`/admin/accounts/${id}`, 3_000)
-  if (!data)
-    return (
-      <Page title="accounts">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!data) return <LoadingPage title="accounts" error={error} />
   const one = data.account_info
   const frozen = one.status === 'frozen'
   const riskTone = one.liquidating ? 'wrong' : one.risk_level
@@ -156,7 +152,7 @@ function One({ id }: { id: string }) {
   }
   const funds = (path: string) => async (values: Values) => {
     if (path === '/admin/deposit') checkDeposit(Number(values.amount))
-    const { repeated } = await callOnce<{ repeated?: boolean }>('POST', path, { ...values, account_id: id })
+    const { repeated } = await callOnce<{ repeated?: boolean }>(path, { ...values, account_id: id })
     refetch()
     const isRepeat = repeated && values.request_id // without a reference, only our own retry repeats
     return `${t(isRepeat ? 'alreadyBooked' : 'done')}: ${exactMoney(Number(values.amount))}`

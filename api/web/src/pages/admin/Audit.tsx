@@ -6,7 +6,7 @@ import { formatTime, money } from '../../core/format'
 import { filter, go, route } from '../../core/route'
 import { hasPermission } from '../../core/state'
 import { inLanguage, t, type Word } from '../../core/words'
-import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
+import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ACTIONS_ZH, FIELDS_ZH } from './auditWords'
 import { personColumn } from './People'
@@ -14,7 +14,7 @@ import { personColumn } from './People'
 const TYPING_MS = 300 // each search is a query of the history
 const LINKED_FILTERS = ['user_id', 'account_id'] // only a link sets these
 const MONEY = ['amount', 'capital']
-const UNLISTED = ['request_id', 'success', 'seed'] // a class must not see the seed; the log entry has it
+const UNLISTED = ['request_id', 'success', 'repeated', 'seed'] // a class must not see the seed; the log entry has it
 
 /** Name an action in words: AdjustCash becomes "Adjust cash". */
 function actionName(action: string): string {
@@ -26,6 +26,11 @@ function actionOf({ action_name, values }: Decision): string {
   if (action_name === 'AttemptLogin') return t(values?.success ? 'auditLogin' : 'auditFailedLogin')
   if (action_name === 'FreezeAccount' && values?.freeze_type === 'none') return t('auditUnfreeze')
   return actionName(action_name)
+}
+
+function resultOf({ result, values }: Decision): string {
+  if (values?.repeated) return t('nothingChanged')
+  return t(result === 'FAILED' ? 'rejected' : (result as Word))
 }
 
 function fieldName(name: string): string {
@@ -136,7 +141,7 @@ function All() {
           personColumn<Decision>('subject', (o) => o.subject),
           {
             title: 'result',
-            of: (o) => t(o.result === 'FAILED' ? 'rejected' : (o.result as Word)),
+            of: resultOf,
             tone: (o) => (o.code ? 'wrong' : ''),
             rank: 2,
           },
@@ -161,12 +166,7 @@ function All() {
 /** One entry of the replicated log, decoded. */
 function Entry({ index }: { index: string }) {
   const { data, error } = useQuery<LogEntry>(`/admin/log/${index}`)
-  if (!data)
-    return (
-      <Page title="audit">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!data) return <LoadingPage title="audit" error={error} />
   return (
     <Page title="audit" about={`${t('entry')} ${data.index}`}>
       <Pairs

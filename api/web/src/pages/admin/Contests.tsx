@@ -1,7 +1,7 @@
 /** The organiser's pages for classes and contests. */
 import { useEffect, useState } from 'preact/hooks'
 import type { About, Contest, TradingDay } from '../../core/api'
-import { formatTime, money } from '../../core/format'
+import { formatTime } from '../../core/format'
 import { callOnce } from '../../core/intention'
 import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
@@ -9,8 +9,9 @@ import { filter, go, route } from '../../core/route'
 import { call } from '../../core/session'
 import { instruments as allInstruments } from '../../core/state'
 import { t, type Word } from '../../core/words'
+import { moneyColumn } from '../../parts/columns'
 import { Form, type Field, type Values } from '../../parts/Form'
-import { Choice, Loading, Page, Panel } from '../../parts/Layout'
+import { Choice, LoadingPage, Page, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ContestTerms, instrumentsOf } from '../contests/Contest'
 import { Entrants } from '../contests/Entrants'
@@ -73,11 +74,11 @@ function terms({ start, end, instruments, ...rest }: Values): object {
 function All() {
   const { data, error } = useQuery<{ contests: Contest[] }>('/api/contests', 5_000)
   const create = async (values: Values) =>
-    go('admin', 'contests', (await callOnce<Contest>('POST', '/admin/contests', terms(values))).contest_id)
+    go('admin', 'contests', (await callOnce<Contest>('/admin/contests', terms(values))).contest_id)
   return (
     <Page title="contests">
       {(error || data?.contests.length !== 0) && (
-        <List
+        <List<Contest>
           name="contests"
           rows={data?.contests}
           error={error}
@@ -88,7 +89,7 @@ function All() {
             { title: 'status', of: (o) => t(`contest_${o.status}` as Word) },
             { title: 'round', of: (o) => o.round, rank: 2 },
             { title: 'entrants', of: (o) => o.entrants },
-            { title: 'startingCapital', of: (o) => o.capital, show: (o) => money(o.capital), rank: 2 },
+            moneyColumn('startingCapital', (o) => o.capital, 2),
             { title: 'endsAt', of: (o) => formatTime(o.end_ns, 'moment'), rank: 3 },
           ]}
         />
@@ -132,12 +133,7 @@ function One({ id }: { id: string }) {
       () => {},
     )
   }, [])
-  if (!contest)
-    return (
-      <Page title="contests">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!contest) return <LoadingPage title="contests" error={error} />
   const view = route.value.query.get('view') ?? (contest.status === 'pending' ? 'entrants' : 'leaderboard')
   if (view === 'projector') return <Projector contest={contest} />
   if (view === 'report') return <Report contest={contest} />

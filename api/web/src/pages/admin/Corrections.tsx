@@ -250,7 +250,7 @@ function Correction({ kind }: { kind: Kind }) {
     return ''
   }
   const confirm = async () => {
-    const result = await callOnce<Outcome>('POST', path, bodyOf(shown!.body))
+    const result = await callOnce<Outcome>(path, bodyOf(shown!.body))
     if (result.repeated && shown!.body.request_id) return t('alreadyBooked')
     setShown({ ...shown!, result: result.repeated ? shown!.result : result, done: true })
   }

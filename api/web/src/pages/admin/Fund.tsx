@@ -1,6 +1,7 @@
 /** The insurance fund, and the accounts that owe money. */
 import type { FundPage } from '../../core/api'
 import { money } from '../../core/format'
+import { confirmOrStop } from '../../core/intention'
 import { useQuery, type QueryState } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { call } from '../../core/session'
@@ -82,11 +83,9 @@ export function Fund({ fund, changed }: Props) {
           fields={(shown) => [{ name: 'amount', label: 'amount', type: 'number', value: shown.fund }]}
           read={() => call<FundPage>('GET', PATH)}
           save={async ({ changes, shown, current }) => {
-            const isOutdated = current.fund !== shown.fund
-            if (isOutdated && !confirm(t('confirmChangedFund', money(current.fund)))) return t('nothingChanged')
+            if (current.fund !== shown.fund) confirmOrStop(t('confirmChangedFund', money(current.fund)))
             await call('PUT', PATH, changes)
             changed()
-            return t('done')
           }}
         />
       )}

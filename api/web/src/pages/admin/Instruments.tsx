@@ -8,7 +8,7 @@ import { go, href } from '../../core/route'
 import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
-import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
+import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
 import { useChangeConfirmation } from '../../parts/Previews'
 import { badgeColumn, toneOfStatus } from './Badge'
@@ -158,12 +158,7 @@ function Product({ id }: { id: string }) {
   const months = useQuery<{ instruments: InstrumentRow[] }>(`/admin/instruments?product=${id}&live=true`, 5_000)
   const main = months.data?.instruments.find((one) => one.instrument_id === product?.main_instrument_id)
   const [dialog, confirmChange] = useChangeConfirmation(id, LABELS, { byMonth: true })
-  if (!product || !main)
-    return (
-      <Page title="instruments">
-        <Loading error={error || months.error} />
-      </Page>
-    )
+  if (!product || !main) return <LoadingPage title="instruments" error={error || months.error} />
   const send = async (method: 'PUT' | 'POST', to: string, body: object) => {
     const result = await call<ProductChange>(method, to, body)
     refetch()
@@ -265,12 +260,7 @@ function One({ id }: { id: string }) {
   const { data: live } = useQuery<{ orders: Order[]; total: number }>(
     `/admin/market/orders?instrument_id=${id}&status=Accepted&page_size=1`,
   )
-  if (!one)
-    return (
-      <Page title="instruments">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!one) return <LoadingPage title="instruments" error={error} />
   const status = async (values: Values) => {
     const result = await call<Partial<ProductChange>>('POST', `/admin/instrument/${id}/status`, values)
     refetch()

@@ -22,36 +22,24 @@ export default function Market() {
   const bustLink = useBustLink()
   const seesTrades = hasPermission('ViewAllTrades')
   const only = id && `&instrument_id=${id}`
-  const {
-    data: orders,
-    error,
-    refetch,
-  } = useQuery<{ orders: Order[]; total: number }>(`/admin/market/orders?page_size=100${only}`)
-  const {
-    data: trades,
-    error: tradesError,
-    refetch: refetchTrades,
-  } = useQuery<{ trades: WholeTrade[]; total: number }>(
+  const orders = useQuery<{ orders: Order[]; total: number }>(`/admin/market/orders?page_size=100${only}`)
+  const trades = useQuery<{ trades: WholeTrade[]; total: number }>(
     seesTrades ? `/admin/market/trades?page_size=100${only}` : undefined,
   )
-  const {
-    data: book,
-    error: bookError,
-    refetch: refetchBook,
-  } = useQuery<OrderQueues>(id && `/admin/market/orderbook/${id}?depth=5`)
+  const book = useQuery<OrderQueues>(id && `/admin/market/orderbook/${id}?depth=5`)
   useChannel(
     'orders',
     () => {
-      refetch()
-      refetchTrades()
-      refetchBook()
+      orders.refetch()
+      trades.refetch()
+      book.refetch()
     },
     id || undefined,
     REFETCH_MS,
   )
   const queue = [
-    ...(book?.asks ?? []).map((one) => ({ ...one, side: 'ask' as const })).reverse(),
-    ...(book?.bids ?? []).map((one) => ({ ...one, side: 'bid' as const })),
+    ...(book.data?.asks ?? []).map((one) => ({ ...one, side: 'ask' as const })).reverse(),
+    ...(book.data?.bids ?? []).map((one) => ({ ...one, side: 'bid' as const })),
   ]
   return (
     <Page
@@ -75,8 +63,8 @@ export default function Market() {
           <List
             name="queue"
             small
-            rows={book && queue}
-            error={bookError}
+            rows={book.data && queue}
+            error={book.error}
             id={(one) => one.order_id}
             columns={[
               { title: 'side', of: (o) => t(o.side), tone: (o) => (o.side === 'bid' ? 'up' : 'down') },
@@ -93,9 +81,9 @@ export default function Market() {
         <List
           name="orders"
           pageSize={PAGE_SIZE}
-          rows={orders?.orders}
-          total={orders?.total ?? 0}
-          error={error}
+          rows={orders.data?.orders}
+          total={orders.data?.total ?? 0}
+          error={orders.error}
           columns={[ACCOUNT, ...ORDERS]}
           id={(one) => one.order_id}
         />
@@ -105,9 +93,9 @@ export default function Market() {
           <List
             name="trades"
             pageSize={PAGE_SIZE}
-            rows={trades?.trades}
-            error={tradesError}
-            total={trades?.total ?? 0}
+            rows={trades.data?.trades}
+            error={trades.error}
+            total={trades.data?.total ?? 0}
             id={(one) => one.trade_id + one.instrument_id}
             columns={[
               { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment') },

@@ -6,17 +6,12 @@ import { call, save, token, leader } from '../../core/session'
 import { quorum, t } from '../../core/words'
 import { Form, type Values } from '../../parts/Form'
 import { MemberHistory } from '../../parts/HistoryState'
-import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
+import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 
 export default function Nodes() {
   const { data, error, refetch } = useQuery<Cluster>('/api/cluster', 1_000)
-  if (!data)
-    return (
-      <Page title="nodes">
-        <Loading error={error} />
-      </Page>
-    )
+  if (!data) return <LoadingPage title="nodes" error={error} />
   const members = data.members
   const others = members.filter((one) => !one.leads)
   const raise = async () => {

@@ -25,7 +25,7 @@ export default function Publish() {
           wide
           action="publish"
           send={async (values) => {
-            await callOnce('POST', '/admin/announcements', values)
+            await callOnce('/admin/announcements', values)
             refetch()
           }}
           fields={[

@@ -2,12 +2,13 @@
 import type { Alert, Contest, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
 import { callOnce } from '../../core/intention'
 import { useQuery, useChannel } from '../../core/queries'
-import { formatTime, money, percent, trend, signed } from '../../core/format'
+import { formatTime, money, percent } from '../../core/format'
 import { remarkText } from '../../core/remarks'
 import { filter, href, route } from '../../core/route'
 import { call } from '../../core/session'
 import { contestsPath, hasPermission } from '../../core/state'
 import { t, type Word } from '../../core/words'
+import { moneyColumn, profitColumn } from '../../parts/columns'
 import { Form, type Field } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
@@ -53,19 +54,11 @@ export default function Risk() {
     EVERY_MS,
   )
   const { data: sums } = useQuery<MarginSummary>('/admin/risk/margin-summary', EVERY_MS)
-  const {
-    data: alerts,
-    error: alertsError,
-    refetch: refetchAlerts,
-  } = useQuery<{ alerts: Alert[] }>('/admin/risk/alerts?page_size=50')
-  const {
-    data: ended,
-    error: endedError,
-    refetch: refetchLiquidations,
-  } = useQuery<{ liquidations: Liquidation[] }>('/admin/risk/liquidation?page_size=50')
+  const alerts = useQuery<{ alerts: Alert[] }>('/admin/risk/alerts?page_size=50')
+  const liquidations = useQuery<{ liquidations: Liquidation[] }>('/admin/risk/liquidation?page_size=50')
   useChannel('risk', () => {
-    refetchAlerts()
-    refetchLiquidations()
+    alerts.refetch()
+    liquidations.refetch()
   })
   const { data: rules, refetch } = useQuery<RiskParameters>(RULES, 5_000)
   const { data: fund, error: fundError, refetch: refetchFund } = useFund(5_000)
@@ -74,7 +67,6 @@ export default function Risk() {
     if (!(await confirmChange(RULES, changes))) return t('nothingChanged')
     await call('PUT', RULES, changes)
     refetch()
-    return t('done')
   }
   const contestColumn: Column<RiskRow> = {
     title: 'contest',
@@ -106,7 +98,7 @@ export default function Risk() {
         />
       )}
       {fund && <Debtors fund={fund} changed={refetchFund} />}
-      <List
+      <List<RiskRow>
         name="risk"
         pageSize={12}
         rows={accounts?.accounts}
@@ -160,15 +152,9 @@ export default function Risk() {
             tone: (o) => (o.available < 0 ? 'wrong' : ''),
             rank: 2,
           },
-          { title: 'balance', of: (o) => o.balance, show: (o) => money(o.balance), rank: 2 },
-          { title: 'margin', of: (o) => o.margin_used, show: (o) => money(o.margin_used), rank: 3 },
-          {
-            title: 'positionProfit',
-            of: (o) => o.unrealized_pnl,
-            show: (o) => signed(money(o.unrealized_pnl), o.unrealized_pnl),
-            tone: (o) => trend(o.unrealized_pnl),
-            rank: 3,
-          },
+          moneyColumn('balance', (o) => o.balance, 2),
+          moneyColumn('margin', (o) => o.margin_used, 3),
+          profitColumn('positionProfit', (o) => o.unrealized_pnl, 3),
         ]}
       />
       <p class="dim">
@@ -179,8 +165,8 @@ export default function Risk() {
           name="alerts"
           pageSize={10}
           small
-          rows={alerts?.alerts}
-          error={alertsError}
+          rows={alerts.data?.alerts}
+          error={alerts.error}
           id={(one) => one.alert_id}
           columns={[
             { title: 'time', of: (o) => formatTime(o.time_ns, 'moment') },
@@ -195,19 +181,19 @@ export default function Risk() {
         />
       </Panel>
       <Panel title="liquidations" wide>
-        <List
+        <List<Liquidation>
           name="liquidations"
           pageSize={10}
           small
-          rows={ended?.liquidations}
-          error={endedError}
+          rows={liquidations.data?.liquidations}
+          error={liquidations.error}
           id={(one) => one.liquidation_id}
           columns={[
             { title: 'time', of: (o) => formatTime(o.started_at_ns, 'moment') },
             personColumn<Liquidation>('account', (o) => o.account_id),
             { title: 'status', of: (o) => t(o.status as Word) },
             { title: 'closedLots', of: (o) => o.closed_volume },
-            { title: 'loss', of: (o) => o.loss, show: (o) => money(o.loss) },
+            moneyColumn('loss', (o) => o.loss),
             { title: 'reason', of: (o) => remarkText(o.reason), rank: 2 },
           ]}
         />
@@ -252,7 +238,7 @@ function Liquidate() {
           danger={named}
           fields={[{ name: 'reason', label: 'reason' }]}
           send={async ({ reason }) => {
-            await callOnce('POST', '/admin/risk/force-liquidate', { account_id: named, reason })
+            await callOnce('/admin/risk/force-liquidate', { account_id: named, reason })
           }}
         />
       )}

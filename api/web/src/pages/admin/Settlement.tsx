@@ -2,13 +2,14 @@
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
-import { formatTime, integer, money, price, trend, signed } from '../../core/format'
+import { formatTime, integer, money, price } from '../../core/format'
 import { nameOfId, placeOfId } from '../../core/productNames'
 import { call } from '../../core/session'
 import { parseNumber } from '../../core/tables'
 import { tickOf } from '../../parts/AccountTables'
 import { t, type Word } from '../../core/words'
 import { ActionOutput, useAction } from '../../parts/Action'
+import { moneyColumn, profitColumn } from '../../parts/columns'
 import { Form } from '../../parts/Form'
 import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -29,11 +30,7 @@ const byUrgency = (a: PriceRow, b: PriceRow) =>
 
 export default function Settlement() {
   const { data: now, error, refetch } = useQuery<SettlementPrices>('/admin/settlement/prices', 5_000)
-  const {
-    data: past,
-    error: historyError,
-    refetch: refetchHistory,
-  } = useQuery<{ settlements: Settled[]; total: number }>('/admin/settlement/history?page_size=50', 5_000)
+  const past = useQuery<{ settlements: Settled[]; total: number }>('/admin/settlement/history?page_size=50', 5_000)
   const { data: session } = useQuery<TradingDay>('/admin/session', 5_000)
   const [running, follow] = useState<string>()
   const { data: progress } = useQuery<Settled>(running && `/admin/settlement/result/${running}`, 500)
@@ -41,7 +38,7 @@ export default function Settlement() {
     if (progress?.status !== undefined && progress.status !== 'running') {
       follow(undefined)
       refetch()
-      refetchHistory()
+      past.refetch()
     }
   }, [progress?.status])
   const saving = useAction()
@@ -71,7 +68,7 @@ export default function Settlement() {
     const result = await startSettlement(day)
     follow(day)
     refetch()
-    refetchHistory()
+    past.refetch()
     return `${day}: ${t(result.status as Word)}`
   }
   const isInSession = !!session?.calendars.some((one) => one.phase !== 'closed')
@@ -173,23 +170,18 @@ export default function Settlement() {
         />
       </Panel>
       <Panel title="settledDays" wide>
-        <List
+        <List<Settled>
           name="settled"
           pageSize={DAYS_PER_PAGE}
-          rows={past?.settlements}
-          error={historyError}
-          total={past?.total ?? 0}
+          rows={past.data?.settlements}
+          error={past.error}
+          total={past.data?.total ?? 0}
           id={(one) => one.settlement_date}
           columns={[
             { title: 'tradingDay', of: (o) => o.settlement_date },
             { title: 'accounts', of: (o) => o.total_accounts },
-            { title: 'fee', of: (o) => o.total_commission, show: (o) => money(o.total_commission) },
-            {
-              title: 'totalProfit',
-              of: (o) => o.total_profit,
-              show: (o) => signed(money(o.total_profit), o.total_profit),
-              tone: (o) => trend(o.total_profit),
-            },
+            moneyColumn('fee', (o) => o.total_commission),
+            profitColumn('totalProfit', (o) => o.total_profit),
             { title: 'liquidations', of: (o) => o.liquidations },
             { title: 'nextDay', of: (o) => o.next_trading_day, rank: 2 },
           ]}

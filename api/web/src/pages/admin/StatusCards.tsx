@@ -2,15 +2,17 @@
 import type { ComponentChildren } from 'preact'
 import type { Cluster, MarginSummary, RiskRow, TradingDay } from '../../core/api'
 import { formatTime, money, percent } from '../../core/format'
+import { useStatuses } from '../../core/members'
 import { useQuery } from '../../core/queries'
 import { href } from '../../core/route'
-import { quorum, t, type Word } from '../../core/words'
+import { language, quorum, t, type Word } from '../../core/words'
 import { largestDebtsFirst, useFund } from './Fund'
 import { Person } from './People'
-import { useProblems } from './problems'
+import { PROBLEMS_ZH } from './problemWords'
 
 const NAMED_MAX = 3
 const RISKIEST_MS = 15_000
+const PROBLEMS_MS = 5_000
 const SESSION_MS = 5_000
 const TONES: Record<string, string> = { critical: 'wrong', warning: 'high' }
 
@@ -40,8 +42,29 @@ function Card({ title, page, verdict, error, children }: Props) {
   )
 }
 
+function Problem({ kind, severity, text, node }: NonNullable<Cluster['problems']>[number]) {
+  const prefix = node ? `${node}: ` : ''
+  const tone = TONES[severity] ?? 'dim'
+  const summary = language.value === 'zh' && PROBLEMS_ZH[kind]
+  if (!summary)
+    return (
+      <p lang="en" class={tone}>
+        {prefix + text}
+      </p>
+    )
+  return (
+    <details>
+      <summary class={tone}>{prefix + summary}</summary>
+      <p lang="en">{text}</p>
+    </details>
+  )
+}
+
+/** Each node knows only its own problems, and several may report the same one. */
 export function ClusterCard({ cluster, error }: { cluster: Cluster | undefined; error: string }) {
-  const problems = useProblems(cluster)
+  const urls = cluster?.members.filter((member) => member.name !== cluster.node).map((member) => member.api_url) ?? []
+  const reported = [cluster, ...useStatuses(urls, PROBLEMS_MS)].flatMap((status) => status?.problems ?? [])
+  const problems = [...new Map(reported.map((problem) => [`${problem.node} ${problem.text}`, problem])).values()]
   const faults = problems.filter(({ severity }) => severity in TONES) // a notice needs no action
   const isCritical = faults.some(({ severity }) => severity === 'critical')
   let verdict: Verdict = [t('noProblems'), 'good']
@@ -49,10 +72,8 @@ export function ClusterCard({ cluster, error }: { cluster: Cluster | undefined; 
   return (
     <Card title="cluster" page="nodes" verdict={cluster && verdict} error={error}>
       {cluster && <p class="dim">{quorum(cluster.quorum, cluster.reachable, cluster.in_sync)}</p>}
-      {problems.map(({ line, severity }) => (
-        <p key={line} lang="en" class={TONES[severity] ?? 'dim'}>
-          {line}
-        </p>
+      {problems.map((problem) => (
+        <Problem {...problem} />
       ))}
     </Card>
   )

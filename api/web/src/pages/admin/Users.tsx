@@ -9,7 +9,7 @@ import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
 import { UserCredentials } from '../../parts/Credentials'
 import { Form, type Field, type Values } from '../../parts/Form'
-import { Page, Pairs, Panel, Loading } from '../../parts/Layout'
+import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { badgeColumn, toneOfStatus } from './Badge'
 import { FixSessions } from './FixSessions'
@@ -20,7 +20,7 @@ const roleFields = (has: readonly string[]): Field[] =>
   ROLES.map((one) => ({ name: one, label: one, type: 'checkbox', value: has.includes(one) }))
 const chosen = (values: Values) => ROLES.filter((one) => values[one])
 const openAccount = async (user_id: string, values: Values) =>
-  (await callOnce<{ account_id: string }>('POST', '/api/account/open', { ...values, user_id })).account_id
+  (await callOnce<{ account_id: string }>('/api/account/open', { ...values, user_id })).account_id
 
 const PAGE_SIZE = 15
 
@@ -34,7 +34,7 @@ function All() {
     `/admin/users?page_size=200&search=${encodeURIComponent(needle)}`,
   )
   const create = async ({ username, password, real_name, init_cash, ...roles }: Values) => {
-    const { user_id } = await callOnce<{ user_id: string }>('POST', '/admin/users', {
+    const { user_id } = await callOnce<{ user_id: string }>('/admin/users', {
       username,
       password,
       real_name,
@@ -100,13 +100,8 @@ function All() {
 function One({ id }: { id: string }) {
   const { data: user, error, refetch } = useQuery<UserRow>(`/admin/users/${id}`)
   const [changes, setChanges] = useState(0) // each may revoke sessions or keys, so their lists load again
-  if (!user)
-    return (
-      <Page title="users">
-        <Loading error={error} />
-      </Page>
-    )
-  const send = (path: string) => async (body: object) => {
+  if (!user) return <LoadingPage title="users" error={error} />
+  const send = (path: string) => async (body?: object) => {
     await call('POST', `/admin/users/${id}/${path}`, body)
     setChanges(changes + 1)
     refetch()
@@ -177,16 +172,7 @@ function One({ id }: { id: string }) {
           {user.second_factor && (
             <Panel title="secondFactor">
               <p class="dim">{t('aboutDisableFactor')}</p>
-              <Form
-                action="turnOff"
-                danger={user.username}
-                fields={[]}
-                send={async () => {
-                  await call('POST', `/admin/users/${id}/end-second-factor`)
-                  setChanges(changes + 1)
-                  refetch()
-                }}
-              />
+              <Form action="turnOff" danger={user.username} fields={[]} send={() => send('end-second-factor')()} />
             </Panel>
           )}
           <Panel title="delete">

@@ -6,13 +6,6 @@ import { hasPermission } from '../../core/state'
 
 const POLL_MS = 300
 
-const session = () => call<TradingDay>('GET', '/admin/session')
-
-async function forceCalendars(phase: string): Promise<void> {
-  for (const exchange of new Set((await session()).calendars.map((one) => one.exchange_id)))
-    await call('POST', `/admin/session/${exchange}`, { phase })
-}
-
 /** Start continuous trading. This ends neither a suspension nor a halt. */
 export const openMarket = () => call('POST', '/admin/market/open')
 
@@ -26,8 +19,10 @@ export const mayCloseMarket = (): boolean => hasPermission('SuspendResumeInstrum
 
 /** Start the settlement of a day, ending its remaining sessions first if the user may do that. */
 export async function startSettlement(trading_day: string): Promise<Settlement> {
-  const now = await session()
-  if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket()) await forceCalendars('closed')
+  const now = await call<TradingDay>('GET', '/admin/session')
+  if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket())
+    for (const exchange of new Set(now.calendars.map((calendar) => calendar.exchange_id)))
+      await call('POST', `/admin/session/${exchange}`, { phase: 'closed' })
   return call<Settlement>('POST', '/admin/settlement/execute', { trading_day })
 }
 

@@ -6,6 +6,7 @@ import { runAction } from '../../core/results'
 import { filter, go, href, route } from '../../core/route'
 import { download } from '../../core/session'
 import { language, t } from '../../core/words'
+import { moneyColumn, profitColumn } from '../../parts/columns'
 import { List, type Column } from '../../parts/List'
 import { EVERY_MS, nameOf, returnText, standingsName } from './standings'
 import { exportTotals, Totals } from './Totals'
@@ -68,14 +69,8 @@ export function Leaderboard({ contest, organiser }: { contest: Contest; organise
       tone: (o) => trend(o.profit),
       rank: contest.scoring === 'return' ? 1 : 2,
     },
-    board?.kind !== 'final' && {
-      title: 'dayProfit',
-      of: (o) => o.day_profit,
-      show: (o) => signed(money(o.day_profit), o.day_profit ?? 0),
-      tone: (o) => trend(o.day_profit),
-      rank: 3,
-    },
-    { title: 'balance', of: (o) => o.equity, show: (o) => money(o.equity), rank: 3 },
+    board?.kind !== 'final' && profitColumn('dayProfit', (o) => o.day_profit, 3),
+    moneyColumn('balance', (o) => o.equity, 3),
     { title: 'maxDrawdown', of: (o) => o.max_drawdown, show: (o) => percent(o.max_drawdown), rank: 2 },
     { title: 'trades', of: (o) => o.trades, rank: 2 },
   ]

@@ -1,10 +1,11 @@
 /** A contest's ranking over its finished rounds. */
 import type { Contest, Totals as Table } from '../../core/api'
-import { money, signed, trend } from '../../core/format'
+import { trend } from '../../core/format'
 import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { download } from '../../core/session'
 import { language, t, type Word } from '../../core/words'
+import { profitColumn } from '../../parts/columns'
 import { List, type Column } from '../../parts/List'
 import { nameOf, scoreText } from './standings'
 
@@ -46,13 +47,7 @@ export function Totals({ contest, organiser }: { contest: Contest; organiser: bo
       of: (o) => (o.skipped_rounds?.length ? t('roundNumber', o.skipped_rounds.join(', ')) : null),
       tone: () => 'high',
     },
-    {
-      title: 'profit',
-      of: (o) => o.profit,
-      show: (o) => signed(money(o.profit), o.profit),
-      tone: (o) => trend(o.profit),
-      rank: 2,
-    },
+    profitColumn('profit', (o) => o.profit, 2),
     ...Array.from({ length: data?.rounds ?? 0 }, (_, at) => ({
       title: t('roundNumber', at + 1) as Word,
       plain: true,

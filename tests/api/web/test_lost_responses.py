@@ -1,0 +1,143 @@
+"""A request whose response was lost is not executed twice after a logout, or in another tab."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.api.web.conftest import call
+from tests.api.web.terminal import market as market
+from tests.api.web.test_logout import log_in, log_out
+from tests.api.web.test_trading import go
+
+pytestmark = pytest.mark.integration
+
+DEPOSIT = "**/api/account/deposit"
+ONLY_ONCE = "It was executed only once"
+
+
+def deposit(page, amount, **fields):
+    form = page.locator("form", has=page.get_by_role("button", name="Deposit"))
+    for label, text in {"Amount": amount, **fields}.items():
+        form.get_by_label(label).fill(text)
+    form.get_by_role("button", name="Deposit").click()
+    return form.locator("output")
+
+
+def lose_response(page, url, submit):
+    """Let the exchange execute the request that `submit` sends, and keep the response from the page."""
+    statuses = []
+
+    def lose(route):
+        statuses.append(route.fetch().status)
+        route.abort()
+
+    page.route(url, lose)
+    submit()
+    while not statuses:
+        page.wait_for_timeout(50)
+    assert statuses[0] == 200
+    page.evaluate("{ const later = Date.now() + 11_000; Date.now = () => later }")  # the page stops retrying
+    expect(page.locator("main")).to_contain_text("the outcome is unknown")
+    page.unroute(url)
+
+
+def balance(http, account):
+    return call(http, "GET", f"/api/account/{account}")["balance"]
+
+
+def log_in_again(page, name, path):
+    log_out(page)
+    log_in(page, name)
+    go(page, path)
+
+
+def test_a_payment_is_booked_once_after_a_logout(open_page, market):
+    name, http, account = market.trader(1_000)
+    other_name, other_http, other_account = market.trader(1_000)
+    page = open_page("account", market.login(name))
+    lose_response(page, DEPOSIT, lambda: deposit(page, "765.43"))
+
+    log_in_again(page, other_name, "account")
+    stored = json.dumps(page.evaluate("[{ ...localStorage }, { ...sessionStorage }]"))
+    assert "765.43" not in stored and account not in stored
+    expect(deposit(page, "765.43")).to_contain_text("1,765.43")
+    assert balance(other_http, other_account) == 1_765.43
+
+    log_in_again(page, name, "account")
+    expect(deposit(page, "765.43")).to_contain_text("Equity")
+    assert balance(http, account) == 1_765.43
+    expect(page.locator("body")).to_contain_text(ONLY_ONCE)
+    expect(deposit(page, "765.43")).to_have_text("Done: 765.43; Equity: 2,530.86")  # after the answer, it is a new one
+
+
+def test_a_payment_is_booked_once_if_its_response_arrives_after_the_logout(open_page, market):
+    name, http, account = market.trader(1_000)
+    page, held = open_page("account", market.login(name)), []
+    page.route(DEPOSIT, lambda route: held.append((route, route.fetch())), times=1)
+    deposit(page, "700")
+    while not held:
+        page.wait_for_timeout(50)
+    log_out(page)
+    route, response = held[0]
+    route.fulfill(response=response)
+    log_in(page, name)
+    go(page, "account")
+    expect(deposit(page, "700")).to_contain_text("Equity")
+    assert balance(http, account) == 1_700
+
+
+def test_a_payment_is_booked_once_from_two_tabs(open_page, market):
+    _, http, account = market.trader(1_000)
+    first = open_page("account", http)
+    lose_response(first, DEPOSIT, lambda: deposit(first, "700"))
+    second = first.context.new_page()
+    second.goto(first.url)
+    for page in (second, first):
+        expect(deposit(page, "700")).to_contain_text("Equity")
+        assert balance(http, account) == 1_700
+
+
+@pytest.mark.parametrize(("amount", "minutes_later"), [(701, 0), (700, 11)])
+def test_a_changed_or_late_payment_asks_first(open_page, market, amount, minutes_later):
+    name, http, account = market.trader(1_000)
+    page = open_page("account", market.login(name))
+    lose_response(page, DEPOSIT, lambda: deposit(page, "700"))
+    log_in_again(page, name, "account")
+    page.evaluate("ms => { const later = Date.now() + ms; Date.now = () => later }", minutes_later * 60_000)
+    page.once("dialog", lambda dialog: dialog.dismiss())
+    expect(deposit(page, str(amount))).to_have_text("Cancelled. Nothing was sent.")
+    assert balance(http, account) == 1_700
+    page.once("dialog", lambda dialog: dialog.accept())
+    expect(deposit(page, str(amount))).to_contain_text("Equity")
+    expect(deposit(page, "5")).to_contain_text("Done: 5.00")  # the page asks only once
+    assert balance(http, account) == 1_705 + amount
+
+
+def test_a_batch_is_placed_once_after_a_logout(open_page, market):
+    name, http, account = market.trader()
+    page = open_page("batch", market.login(name))
+
+    def send():
+        page.locator("textarea").fill("instrument,side,lots,price\ncu2701,buy,1,69000\ncu2701,buy,1,69000")
+        page.get_by_role("button", name="Preview").click()
+        page.get_by_role("button", name="Send all").click()
+
+    lose_response(page, "**/api/order/batch", send)
+    log_in_again(page, name, "batch")
+    send()
+    expect(page.locator("main")).to_contain_text("Sent: 2")
+    assert call(http, "GET", f"/api/order/account/{account}")["total"] == 2
+
+
+def test_a_reference_is_not_stored_and_its_reuse_is_explained(open_page, market):
+    _, http, account = market.trader(1_000)
+    page = open_page(f"admin/accounts/{account}?view=manage", market.admin())
+    lose_response(page, "**/admin/deposit", lambda: deposit(page, "700", Remark="her rent", Reference="slip-7"))
+    stored = json.dumps(page.evaluate("[{ ...localStorage }, { ...sessionStorage }]"))
+    assert "her rent" not in stored and "slip-7" not in stored
+    page.once("dialog", lambda dialog: dialog.accept())
+    expect(deposit(page, "701")).to_contain_text("You have already used the reference slip-7")
+    assert balance(http, account) == 1_700
