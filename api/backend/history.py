@@ -1,4 +1,4 @@
-"""Queries of the stored history for WebSocket clients: older chart data and old account statements."""
+"""Queries of the stored history for WebSocket clients: older chart data, account statements and fills."""
 
 from __future__ import annotations
 
@@ -6,18 +6,24 @@ from typing import Any, Final
 
 import trio
 
-from api.backend.queries import PastStatement
-from api.backend.values import Statement
+from api.backend.queries import PastFills, PastStatement
+from api.backend.values import FillPage, OwnFill, Statement
 from api.context import ApiContext
 from api.errors import ApiError
+from api.limits.chunking import render_in_chunks
 from api.ports import QueryOutput, Scope
-from api.queries import history_lists
-from api.queries.history_pages import run_select, run_series
+from api.queries import evicted_trades, history_lists
+from api.queries.history_pages import Row, run_select, run_series
+from api.queries.whole_lists import HistoryReader
+from api.render import objects as render
+from api.schemas.trading import INT64_MAX
+from node.exchange.admin.trade_bust import busted_today
 
 SCOPE: Final[Scope] = dict.fromkeys(("klines", "trades", "books", "settlements", "market_corrections"))
 TIMEOUT_S: Final = 25.0  # slightly less than a client waits for its first snapshot
 CHART_TIMEOUT_S: Final = 300.0  # after a reconnect, TqSdk waits for ever for a chart that was refused
 RETRY_S: Final = 0.2
+FILLS_PER_PAGE: Final = 2_000  # a page is sent to a socket worker without a pause
 
 
 async def prepare_chart(context: ApiContext, instrument_id: str) -> None:
@@ -70,3 +76,25 @@ async def statement(context: ApiContext, asked: PastStatement) -> Statement | No
     closes = await history_lists.expiries(context, account, asked.trading_day, asked.whose)
     contracts = context.hub.market.contracts
     return Statement(account.account_name, settled, tuple((one, contracts.of(one.instrument_id)) for one in closes))
+
+
+async def fills(context: ApiContext, asked: PastFills) -> FillPage:
+    """Read a page of an account's fills. A self-trade has one fill for each side. Raises ApiError."""
+    limit = min(FILLS_PER_PAGE, context.history.queries.limits.rows_max)
+    request = {"table": "fills", "time": (asked.start_ns, INT64_MAX), "before": asked.before, "limit": limit}
+    stored = await HistoryReader(context, asked.whose, TIMEOUT_S).page(request, {"fills": [asked.account_id]})
+    busted = set(busted_today(context.machine))
+
+    def own_fill(row: Row) -> OwnFill:
+        fill = evicted_trades.fill_of(context.machine, row, busted)
+        contract = context.hub.market.contracts.of(row["instrument_id"])
+        order_id = row["client_order_id"] or render.order_id(row["order_id"] or row["trade_id"])
+        if row["direction"] == "BUY":
+            return OwnFill(fill, contract, order_id, "")
+        return OwnFill(fill, contract, "", order_id)
+
+    next_before = None
+    if len(stored.rows) == limit:
+        next_before = stored.rows[-1]["log_index"], stored.rows[-1]["seq"]
+    has_gaps = any(first < asked.before[0] for first, _ in stored.gaps)
+    return FillPage(await render_in_chunks(stored.rows, own_fill), next_before, has_gaps)

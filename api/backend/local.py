@@ -139,6 +139,7 @@ class LocalBackend:
                 context, asked.sql, asked.whose, asked.charted, asked.series
             ),
             backend_queries.PastStatement: lambda operation: backend_history.statement(context, operation),
+            backend_queries.PastFills: lambda operation: backend_history.fills(context, operation),
             backend_queries.PastClientQuery: self._of_client_from_history,
             backend_queries.LogIn: rest_calls.run,
             backend_queries.MoveMoney: rest_calls.run,

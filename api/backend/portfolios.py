@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import Final
 
 from api.backend import queries as backend_queries
@@ -28,7 +28,7 @@ from node.views.messages.render import chinese
 from node.views.tape import Fill
 from qaexchange.bodies.conditionals import ConditionalRow
 
-FINISHED_MAX: Final = 1_000  # finished orders in the first snapshot, in addition to the live ones
+FINISHED_MAX: Final = 1_000  # finished orders in the first snapshot, unless more have finished today
 NO_LOTS: Final = Lots(1, 0, 0, 0, 0, 0, 0, 0, 0), Lots(-1, 0, 0, 0, 0, 0, 0, 0, 0)  # long and short
 ContractOf = Callable[[str], Contract]
 
@@ -37,7 +37,11 @@ def portfolio(context: ApiContext, query: backend_queries.PortfolioOf) -> Portfo
     machine, contract_of = context.machine, context.hub.market.contracts.of
     account = machine.accounts[query.account_id]
     stream = context.hub.private.of(account.user.user_id)
-    changed = _changed(stream, account, query.after_event)
+    if query.after_event < 0:
+        finished = [*islice(reversed(account.finished), _finished_at_login(context, account))]
+        changed = [order.order_id for order in reversed(finished)] + [*account.live]
+    else:
+        changed = _changed(stream, account, query.after_event)
     alive = None
     if changed is None:
         changed, alive = _updated(account, query.after_ns), [*account.live]
@@ -45,7 +49,8 @@ def portfolio(context: ApiContext, query: backend_queries.PortfolioOf) -> Portfo
     for number in changed:
         order = machine.orders.get(number)
         orders[number] = OwnOrder(render.view(order), order.frozen_margin) if order is not None else None
-    fills = takewhile(lambda fill: fill.number > query.after_fill, reversed(context.tape.fills(query.account_id)))
+    kept = context.tape.fills(query.account_id)
+    fills = [*takewhile(lambda fill: fill.number > query.after_fill, reversed(kept))]
     flows = takewhile(lambda flow: flow.index > query.after_flow, newest_first(account))
     return Portfolio(
         stream.seq,
@@ -59,7 +64,30 @@ def portfolio(context: ApiContext, query: backend_queries.PortfolioOf) -> Portfo
         account_figures(account),
         [_fill(machine, account, contract_of, fill) for fill in _busted(context, query)],
         (machine.busted_day, len(machine.busted)),
+        machine.index,
+        _whole_from_ns(account, fills, kept.length_max),
     )
+
+
+def _finished_at_login(context: ApiContext, account: Account) -> int:
+    """Return the number of finished orders in an account's first snapshot."""
+    candles = context.hub.market.candles
+    candles.catch_up()
+    today = sum(1 for _ in _finished_after(account, candles.opened_ns))
+    return max(today, min(len(account.finished), FINISHED_MAX))
+
+
+def _whole_from_ns(account: Account, newest_first: list[Fill], length_max: int) -> int:
+    """Return the time from which memory has all of the requested fills with their orders, or 0 if it lacks none."""
+    for fill in newest_first:
+        trade = fill.trade
+        sides = (trade.buy_account_id, trade.buy_order_id), (trade.sell_account_id, trade.sell_order_id)
+        for account_id, number in sides:
+            if account_id == account.account_id and number > 0 and number not in account.orders:
+                return fill.time_ns + 1
+    if newest_first and len(newest_first) == length_max:
+        return newest_first[-1].time_ns + 1
+    return 0
 
 
 def _busted(context: ApiContext, query: backend_queries.PortfolioOf) -> list[Fill]:
@@ -105,7 +133,7 @@ def _finished_after(account: Account, time_ns: int) -> Iterator[Order]:
 
 def size(context: ApiContext, query: backend_queries.SizeOf) -> int:
     account = context.machine.accounts[query.account_id]
-    finished = min(len(account.finished), FINISHED_MAX)
+    finished = _finished_at_login(context, account)
     if query.ended_after_ns is not None:
         finished = max(finished, sum(1 for _ in _finished_after(account, query.ended_after_ns)))
     orders = len(account.live) + finished
@@ -116,8 +144,6 @@ def _changed(stream: UserStream, account: Account, after: int) -> list[int] | No
     """Return the ids of the orders that changed after sequence number `after` in the user's event stream, or None if
     those events are no longer kept.
     """
-    if after < 0:
-        return [order.order_id for order in [*account.finished][-FINISHED_MAX:]] + [*account.live]
     missing = stream.seq - after
     if not 0 <= missing <= len(stream.kept):
         return None

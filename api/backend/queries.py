@@ -24,6 +24,7 @@ from api.backend.values import (
     Contract,
     Details,
     Ended,
+    FillPage,
     Holdings,
     LoginResult,
     MarketSnapshot,
@@ -415,6 +416,17 @@ class PastStatement(Operation[Statement | None], frozen=True):
 
     account_id: str
     trading_day: int
+    whose: str
+
+
+class PastFills(Operation[FillPage], frozen=True):
+    """Reads a page of an account's fills since `start_ns` from the history. `before` is a log index and a position in
+    that entry. `whose` is the user whose query quota is used. Raises ApiError.
+    """
+
+    account_id: str
+    start_ns: int
+    before: tuple[int, int]
     whose: str
 
 

@@ -280,6 +280,17 @@ class Portfolio(msgspec.Struct, frozen=True):
     figures: AccountFigures
     busted: list[OwnFill] = []  # fills of earlier snapshots that were busted since the previous one
     busts: tuple[int, int] = (0, 0)  # the last trading day with a bust on the exchange, and its number of busts
+    log_index: int = 0
+    # Before this time, memory may lack some of the requested fills, or their orders. It is 0 if nothing is lacking.
+    fills_whole_from_ns: int = 0
+
+
+class FillPage(msgspec.Struct, frozen=True):
+    """Some of an account's fills from the history, newest first."""
+
+    fills: list[OwnFill]
+    next_before: tuple[int, int] | None  # None on the last page
+    has_gaps: bool
 
 
 class Ended(msgspec.Struct, frozen=True):

@@ -18,6 +18,7 @@ from api.backend.interface import Backend
 from api.backend.queries import DayBegan, EndedSince, LastPrices, PortfolioOf, SizeOf
 from api.backend.values import AccountChange, Holding, LoginResult, OrderChange, OwnFill, OwnOrder, PrivateEvent
 from api.backend.values import Portfolio as Now
+from api.diff import past_trades
 from api.diff.day_records import DayRecords, add_ended, order_key
 from api.diff.market_data.quotes import NONE
 from api.diff.merge_patch import difference
@@ -53,10 +54,14 @@ class Portfolio:
         self.key = key
         self._backend = backend
         self._account_id = trader.account_id
+        self._user_id = trader.caller.user_id
         self._banks = trader.banks
         self._alive: dict[int, SentOrder] = {}  # live orders that the client has received
         self._event = self._time_ns = -1  # the last private event reflected in a patch
         self._first_fill = self._fill = 0  # the first and the last trade sent
+        self._log_index = 0  # the last log entry reflected in a patch
+        self._stretch: past_trades.Stretch | None = None  # trades that the next patch must take from the history
+        self._began_ns = 0  # the start of the trading day of the login
         self._busts = (0, 0)
         self._funds: Mapping[str, Any] = {}
         self._positions: dict[str, tuple[Holding, dict[str, Any]]] = {}
@@ -74,6 +79,11 @@ class Portfolio:
     def up_to_date(self) -> bool:
         """True if no change to the account is waiting to be sent to the DIFF client."""
         return not self._changed
+
+    @property
+    def needs_history(self) -> bool:
+        """True if the result of `look` must go through `add_past_trades`."""
+        return self._stretch is not None
 
     def rows_due(self) -> int:
         """Return how much the next account update costs against the user's rate limit on returned rows.
@@ -128,16 +138,39 @@ class Portfolio:
         now = self._backend.ask(
             PortfolioOf(self._account_id, self._event, self._time_ns, self._fill, self._flows, self._busts)
         )
+        stretch = past_trades.Stretch(self._time_ns, self._log_index, now.log_index)
+        self._log_index = now.log_index
         self._event, self._time_ns, self._busts = now.event_seq, now.time_ns, now.busts
         if now.fills:
             self._first_fill = self._first_fill or now.fills[0].fill.number
             self._fill = now.fills[-1].fill.number
+        if self._begun:
+            now = self._records.add_recalled(now)
+        else:
+            now = self._at_login(now)
+            traded = (own.view for own in now.orders.values() if own is not None and own.view.left < own.view.volume)
+            first_order_ns = min((order.insert_ns for order in traded), default=now.time_ns + 1)
+            stretch = stretch._replace(start_ns=min(self._began_ns + 1, first_order_ns))
+        self._stretch = stretch if stretch.start_ns < now.fills_whole_from_ns else None
+        return now
+
+    async def add_past_trades(self, now: Now) -> tuple[Now, bool]:
+        """Add the trades that have left memory to the result of `look`. Also return whether none is missing."""
+        assert self._stretch is not None
+        stored, is_whole = await past_trades.read(self._backend, self._account_id, self._user_id, self._stretch)
         if not self._begun:
-            return self._at_login(now)
-        return self._records.add_recalled(now)
+            stored = [own for own in stored if self._belongs_to_login(own, now)]
+            if is_whole:
+                self._first_fill = 1  # so that a bust of any of today's trades is sent
+        return msgspec.structs.replace(now, fills=past_trades.merge(now.fills, stored)), is_whole
+
+    def _belongs_to_login(self, own: OwnFill, now: Now) -> bool:
+        trade = own.fill.trade
+        return own.fill.time_ns > self._began_ns or (trade.buy_order_id or trade.sell_order_id) in now.orders
 
     def _at_login(self, now: Now) -> Now:
-        today = self._records.omit_earlier_days(now, self._backend.ask(DayBegan()))
+        self._began_ns = self._backend.ask(DayBegan())
+        today = self._records.omit_earlier_days(now, self._began_ns)
         if self._start is None:
             return today
         ended = self._backend.ask(EndedSince(self._account_id, self._start.time_ns, self._start.day_began_ns))
@@ -206,7 +239,7 @@ class Portfolio:
         self, orders: Iterable[tuple[int, OwnOrder | None]], trades: dict[str, Any], filled: Filled
     ) -> dict[str, Any]:
         """Return the DIFF merge patch for the changed orders. If an order's trades do not add up to its filled volume,
-        because some are no longer in memory, add one summary trade for the rest to `trades`.
+        because some could not be read, add one summary trade for the rest to `trades`.
         """
         found: dict[str, Any] = {}
         for number, own in orders:
@@ -261,7 +294,7 @@ class Portfolio:
                     filled[number] = lots + trade.volume, cost + trade.volume * trade.price_ticks
 
     def _earlier(self, order: OrderView, lots: int, cost: int) -> dict[str, Any]:
-        """Combine an order's trades that are no longer in memory into one trade at their average price."""
+        """Combine an order's trades that could not be read into one trade at their average price."""
         exchange_id, _, code = order.instrument_id.partition(".")
         return {
             "user_id": self.key,
@@ -297,7 +330,7 @@ class Portfolio:
             "price": price(instrument, trade.price_ticks),
             "trade_date_time": fill.time_ns,
             "commission": money(trade.buy_fee_units if buys else trade.sell_fee_units),
-            "seqno": fill.number,
+            "seqno": trade.trade_id,  # the history has it too, so a reconnect changes no trade
             **({"busted": True} if fill.busted else {}),
         }
 

@@ -32,6 +32,7 @@ from api.backend.queries import (
 )
 from api.backend.values import Caller, LoginResult, PrivateEvents
 from api.backend.values import Portfolio as Now
+from api.diff import past_trades
 from api.diff import requests as rq
 from api.diff.account_requests import AccountRequests
 from api.diff.codec import frame
@@ -74,6 +75,10 @@ EARLY_ORDER_WAIT_S: Final = 1.0
 RESTART_ADVICE: Final = (
     "TqAuth 令牌已失效（已过期、已撤销、角色已变更或交易所已从备份恢复）。"
     "TqKq 账户不再更新；从备份恢复后，其他账户即使登录成功，持仓也可能有误。请重新启动策略"
+)
+TRADES_MISSING: Final = (
+    f"成交记录不完整：成交超过 {past_trades.TRADES_MAX} 笔，或历史记录暂时无法读取。"
+    "资金和持仓不受影响；完整的成交请通过 REST 接口查询"
 )
 AT_ONCE_MAX: Final = 200  # a patch with more orders and trades than this is built in chunks
 
@@ -446,7 +451,7 @@ class Session:
             self._shared.meter(self.payer).count(rows)
         if portfolio is None or (now := portfolio.look()) is None:
             self._send({})
-        elif len(now.orders) + len(now.fills) > AT_ONCE_MAX:
+        elif portfolio.needs_history or len(now.orders) + len(now.fills) > AT_ONCE_MAX:
             self._run_with_updates_paused(partial(self._send_in_turns, portfolio, now))
         else:
             self._send(portfolio.patch(now))
@@ -469,6 +474,12 @@ class Session:
         self._nursery.start_soon(made)
 
     async def _send_in_turns(self, portfolio: Portfolio, now: Now) -> None:
+        if portfolio.needs_history:
+            charged = len(now.fills)
+            now, is_whole = await portfolio.add_past_trades(now)
+            self._shared.meter(self.payer).count(len(now.fills) - charged)
+            if not is_whole:
+                self._notices.add(WARNING, 0, TRADES_MISSING)
         account_patch = await portfolio.patch_in_turns(now)
         if self._portfolio is portfolio:  # otherwise the client has logged in again or disconnected
             self._send(account_patch)

@@ -84,14 +84,14 @@ async def of_today(context: ApiContext, account: Account, began_ns: int, most: i
     while len(fills) <= most:
         stored = await HistoryReader(context).page(request, {"fills": [account.account_id]})
         rows = [row for row in stored.rows if (row["instrument_id"], row["trade_id"]) not in kept]
-        fills += await render_in_chunks(rows, lambda row: _fill(machine, row, busted))
+        fills += await render_in_chunks(rows, lambda row: fill_of(machine, row, busted))
         if len(stored.rows) < limit:
             break
         request["before"] = stored.rows[-1]["log_index"], stored.rows[-1]["seq"]
     return fills[:most][::-1], len(fills) > most
 
 
-def _fill(machine: Machine, row: Row, busted: set[str]) -> Fill:
+def fill_of(machine: Machine, row: Row, busted: set[str]) -> Fill:
     """Convert a history row to a trade in which only the account's own side is filled in."""
     instrument_id, trade_id = row["instrument_id"], row["trade_id"]
     price_ticks = int(row["price"] * MONEY_SCALE) // machine.instruments[instrument_id].terms.tick_units

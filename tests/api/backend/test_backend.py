@@ -235,6 +235,9 @@ async def test_all_backend_calls_and_updates_survive_serialization(
         assert listed.data["total"] == len(carol.accounts[account_id].orders) > 0
         ended = wires[0].backend.ask(backend_queries.EndedSince(account_id, 0, 0))
         assert len(ended.orders) == len(carol.accounts[account_id].finished) > 0
+        newest = (node.machine.index + 1, 0)
+        page = await wires[0].backend.do(backend_queries.PastFills(account_id, 0, newest, carol.user_id))
+        assert len(page.fills) == len(node.context.tape.fills(account_id)) > 0
         await wires[0].backend.do(backend_queries.PrepareChart(COPPER))
         assert wires[0].backend.ask(backend_queries.BarsAreBehind()) == node.applied.candles.is_behind
     everything = {
