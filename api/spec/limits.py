@@ -18,7 +18,7 @@ from typing import Final
 
 from api.backend.fix import streams as fix_streams
 from api.backend.publishing import private
-from api.diff import endpoints, notices, orders
+from api.diff import endpoints, notices, orders, past_trades
 from api.diff.market_data import bars, chart_quota, charts, graphql, market
 from api.fix import market_data as fix_market_data
 from api.identity import attempt_limits, hash_queue, passwords, registration_quota
@@ -316,6 +316,8 @@ LIMITS: Final = (
               NOTIFIED),
     LimitSpec("diff_notifications", "DIFF: notifications not yet fetched", SOCKET, notices.WAITING_MAX,
               "the oldest is evicted"),
+    LimitSpec("diff_trades", "DIFF: trades in one update", SOCKET, past_trades.TRADES_MAX,
+              "the newest are included, with a notification"),
     LimitSpec("diff_outbox_bytes", "DIFF: bytes not yet read by the client", SOCKET, endpoints.OUTBOX_BYTES_MAX,
               "closed"),
     LimitSpec("matches", "resting orders that one order trades with or cancels", REQUEST, types.ORDER_MATCHES_MAX,

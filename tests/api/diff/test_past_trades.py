@@ -15,7 +15,7 @@ from node.exchange import types
 from node.exchange.commands import PlaceOrder
 from node.exchange.events import TradeExecuted
 from node.exchange.execution import matching
-from node.market import tape
+from node.views import tape
 from tests.api.diff.client import Client
 from tests.api.diff.market_data.test_continuous import Copper
 from tests.api.diff.test_returning import log_in, token_of

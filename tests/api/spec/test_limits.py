@@ -28,7 +28,7 @@ def test_every_configurable_limit_is_listed_once() -> None:
 def test_key_session_and_diff_limits_are_listed() -> None:
     found = {bound.name: bound.number(spec_limits.Values()) for bound in spec_limits.LIMITS}
     wanted = {"keys": 50, "armed_sessions": 100, "ended_logins": 1_000, "rows_per_second": 20_000}
-    wanted |= {"chart_bars": 500_000, "diff_charts": 1_000, "diff_questions": 100, "diff_outbox_bytes": 16 * 2**20}
+    wanted |= {"chart_bars": 500_000, "diff_charts": 1_000, "diff_questions": 100, "diff_outbox_bytes": 32 * 2**20}
     assert {name: found.get(name) for name in wanted} == wanted
 
 
