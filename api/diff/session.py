@@ -164,6 +164,8 @@ class Session:
                 connection.outbox.start(nursery)
                 if self._handshake_caller is None and self._start is not None and self._market is not None:
                     self._notices.add(WARNING, 0, RESTART_ADVICE)
+                if self._handshake_caller is not None and self._handshake_caller.key_id:
+                    nursery.start_soon(self._close_on_key_expiry, self._handshake_caller)
                 if self._trading and self._market is None:
                     connection.send_frame(frame({"aid": "rtn_brokers", "brokers": [self._context.cluster]}))
                 self.tell()
@@ -374,7 +376,7 @@ class Session:
         self._account_requests = AccountRequests(self._backend, trader, key, self, self._connection.address)
         self._report_use()
         if trader.caller.key_id:
-            self._nursery.start_soon(self._close_on_key_expiry, trader)
+            self._nursery.start_soon(self._close_on_key_expiry, trader.caller)
         self._backend.listen(SessionClaim(user_id, self._name), self)
         self._backend.listen(UserEvents(user_id), self)
         self._shared.scheduler.clients[self] = None
@@ -390,10 +392,10 @@ class Session:
                 self._backend.ask(MarkInUse(caller))
         return REPORT_S
 
-    async def _close_on_key_expiry(self, trader: LoginResult) -> None:
-        """Close the connection when the API key that it logged in with expires."""
-        while self._trader is trader:
-            left_s = trader.caller.expires_s - self._context.clock.wall_ns() / 1e9
+    async def _close_on_key_expiry(self, caller: Caller) -> None:
+        """Close the connection when the API key of its handshake or its login expires."""
+        while caller is self._handshake_caller or (self._trader is not None and caller is self._trader.caller):
+            left_s = caller.expires_s - self._context.clock.wall_ns() / 1e9
             if left_s <= 0:
                 self._connection.close(closing.TOKEN_REVOKED)
                 return

@@ -2,13 +2,15 @@
 
 import jwt
 import pytest
+import trio
 
+from api.diff import session
 from api.identity import api_keys
 from node.exchange.commands import EndKey, RevokeTokens, SetRoles, SetUserStatus
 from node.exchange.types import Role, UserStatus
 from tests.api.diff.client import Client
 from tests.api.diff.test_logins import refused, ticket
-from tests.api.exchange import client, exchange
+from tests.api.exchange import COPPER, client, exchange
 from tests.api.identity.test_api_keys import DAY_NS, make_key, shown
 
 
@@ -56,6 +58,18 @@ async def test_a_ticket_ends_with_its_key(node, end):
     else:
         await node.apply(SetUserStatus(alice, int(UserStatus.FROZEN)))
     assert not await logs_in(node, token)
+
+
+async def test_market_data_ends_when_the_key_expires(node, monkeypatch):
+    monkeypatch.setattr(session, "KEY_WATCH_S", 0.01)
+    _, _, token = await program_with_key(node, days=90)
+    async with Client.connect(node, "/md", token) as program:
+        node.clock.offset_ns = 89 * DAY_NS
+        await trio.sleep(0.05)
+        await program.send("subscribe_quote", ins_list=COPPER)
+        await program.until(lambda: program.at("quotes", COPPER))
+        node.clock.offset_ns = 91 * DAY_NS
+        assert await program.closed() == 4403
 
 
 async def test_a_ticket_neither_shows_its_key_nor_opens_more_than_diff(node):
