@@ -34,6 +34,7 @@ _STATES: Final = {
 _STATEMENT_AMOUNTS: Final = (  # the columns of the amounts in `AccountSettled`, in its order
     "pre_balance", "deposit", "withdraw", "close_profit", "position_profit", "fee", "balance", "margin", "available",
 )  # fmt: skip
+FAILED_LOGIN: Final = '"success":false'  # in a record's detail; recording a wrong password succeeds, so its code is 0
 CURVE_DAYS: Final = 180  # settled days in an equity curve
 _FOUR_DECIMALS: Final = Decimal("0.0001")
 
@@ -282,12 +283,13 @@ async def audit_records(context: ApiContext, query: PastQuery, where: Sequence[M
 def _audit_record(row: Row, context: ApiContext) -> dict[str, Any]:
     values = None if row["code"] else audit_views.values(row["action"], row["detail"], context.machine.resolve)
     address, key_id = split_origin(row["origin"])
+    has_failed = row["code"] or FAILED_LOGIN in row["detail"]
     return {
         "log_id": f"{row['log_index']}-{row['seq']}",
         "user_id": row["actor"] or None,
         "action": row["action"],
         "subject": row["subject"] or None,
-        "result": "FAILED" if row["code"] else "SUCCESS",
+        "result": "FAILED" if has_failed else "SUCCESS",
         "code": row["code"] or None,
         "ip_address": address or None,
         "details": _details(row["detail"]),

@@ -25,7 +25,7 @@ from node.exchange.machine import Machine
 VIEW: Final = any_of(P.VIEW_AUDIT_LOGS)
 ENTRIES: Final = any_of(P.MANAGE_CLUSTER)
 OWN_ORIGINS: Final = ("", ADDED, SOURCE_LIMITS)  # instead of a client's address
-FAILED_LOGIN: Final = ("detail", '"success":false')  # recording a wrong password succeeds, so its code is 0
+FAILED_LOGIN: Final = ("detail", history_lists.FAILED_LOGIN)
 # A bust's subject is its instrument, so its two accounts are only in its details.
 BUST_PARTIES: Final = {"extracted": [("detail", f'"{side}_account_id":"([^"]+)"') for side in ("buy", "sell")]}
 SEARCHED_USERS_MAX: Final = 200

@@ -31,7 +31,7 @@ async def test_filters_find_wrong_passwords_denials_and_account_changes(node):
         await http.post("/admin/withdraw", json={"account_id": hers, "amount": 7}, headers=headers)
 
     login, denial = await records(node, admin, "user_id=ada&result=FAILED")
-    assert (login["values"]["success"], login["result"], login["key_id"]) == (False, "SUCCESS", None)
+    assert (login["values"]["success"], login["result"], login["key_id"]) == (False, "FAILED", None)
     assert (denial["action"], denial["ip_address"], denial["key_id"]) == (
         "/ws submit_order",
         "127.0.0.1",
