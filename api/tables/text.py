@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Final, NamedTuple
 
-from api.tables import encodings
+from api.tables import encodings, name_encodings
 from api.tables.problems import Unreadable
 
 SEPARATORS: Final = ",;\t|，；"
@@ -44,7 +44,14 @@ def decode(source: bytes | str, bytes_max: int, *, has_names: bool = False) -> t
             "the file is a workbook; save the sheet as CSV (UTF-8)",
             "这是工作簿文件，请将工作表另存为 CSV (UTF-8)",
         )
-    encoding = "utf-8" if isinstance(source, str) else encodings.detect(data, has_names=has_names)
+    encoding: str | None = "utf-8"
+    if isinstance(source, bytes):
+        encoding = name_encodings.detect(data) if has_names else encodings.detect(data)
+    if encoding is None:
+        raise Unreadable(
+            "the file's encoding is unclear, so names could be misread; save it as CSV (UTF-8)",
+            "无法确定文件的编码，姓名可能读错，请另存为 CSV (UTF-8)",
+        )
     try:
         text = data.decode(encoding)
     except UnicodeDecodeError:

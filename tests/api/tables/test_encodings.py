@@ -87,3 +87,49 @@ def test_ascii_files_and_pasted_text_are_utf8(source):
 def test_a_zero_byte_is_an_error(has_names):
     with pytest.raises(Unreadable, match="line 2: contains a zero byte"):
         decode(b"student number,name\n20270001,Ada\0 Lovelace\n20270002,Alan Turing\n", 1_000, has_names=has_names)
+
+
+FIRST_NAMES = [
+    "José", "René", "Zoë", "Björn", "Jürgen", "Søren", "Émile", "Óscar", "Inés",
+    "João", "Luís", "Åsa", "Éléa", "Chloé", "Raúl", "Anaïs", "Günter", "Ann",
+]  # fmt: skip
+LAST_NAMES = [
+    "García", "Müller", "Muñoz", "Díaz", "Weiß", "Álvarez", "Lefèvre", "Öz", "Conceição",
+    "Gómez", "Jääskeläinen", "O’Brien", "Núñez", "Lee",
+]  # fmt: skip
+COMMON_CHARACTERS = [bytes([row, cell]).decode("gbk") for row in range(0xB0, 0xD7) for cell in range(0xA1, 0xFF)]
+
+
+def is_refused(names, encoding):
+    """Return whether a table is refused. Otherwise its names must be right."""
+    text = "\r\n".join(["number,name", *(f"{at},{name}" for at, name in enumerate(names)), ""])
+    try:
+        assert decode(text.encode(encoding), 10**6, has_names=True)[0] == text
+    except Unreadable as error:
+        assert "save it as CSV (UTF-8)" in str(error)
+        return True
+    return False
+
+
+@pytest.mark.parametrize("style", [str, str.upper])
+def test_western_names_are_never_misread(style):
+    dice = random.Random(1)
+    for _ in range(100):
+        names = [style(f"{dice.choice(FIRST_NAMES)} {dice.choice(LAST_NAMES)}") for _ in range(dice.randint(1, 5))]
+        is_refused(names, "mac_roman")
+        assert not is_refused(names, "utf-8")
+        assert not is_refused(names, "cp1252") or len(names) == 1, names
+
+
+@pytest.mark.parametrize("name", [*FIRST_NAMES, *LAST_NAMES])
+def test_a_single_accent_is_never_misread(name):
+    for encoding in ("mac_roman", "cp1252"):
+        is_refused([name, *ENGLISH], encoding)
+
+
+def test_short_chinese_names_are_never_misread():
+    dice = random.Random(1)
+    for _ in range(150):
+        is_refused([dice.choice(COMMON_CHARACTERS)], "gbk")
+        is_refused([dice.choice(SURNAMES) + dice.choice(COMMON_CHARACTERS)], "gbk")
+        assert not is_refused([dice.choice(COMMON_CHARACTERS), chinese_name(dice)], "gbk")
