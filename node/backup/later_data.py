@@ -4,16 +4,17 @@ this machine. Whatever cannot be read is reported, and never stops the restore. 
 
 from __future__ import annotations
 
+from collections.abc import Generator
 from dataclasses import dataclass, field, replace
 
 from consensus.log.recovery import LOG_DIRECTORY
 from node.backup import log_archive
 from node.backup.archive import BackupError
-from node.backup.identity import UNIDENTIFIED, Exchange, exchange_in
+from node.backup.identity import UNIDENTIFIED, Exchange, exchange_in, read_exchange
 from node.backup.log_archive import Segment
 from node.backup.owners import Owners
 from node.backup.sources import NodeSource, Source, open_source
-from node.backup.stores import StoredBackup, backups_in, open_store
+from node.backup.stores import Store, StoredBackup, backups_in, clusters_in, open_store
 from node.host.config.loader import ClusterConfig
 from node.host.errors import SecretsError
 
@@ -70,3 +71,40 @@ def _list_store(later: LaterData) -> None:
     later.backups = backups
     later.segments = log_archive.restorable(segments, *later.exchange)
     later.has_store = True
+
+
+def find_successors(later: LaterData, restored_ns: int) -> list[LaterData]:
+    """List the exchanges that have taken over from this one, through a restore or a rollback.
+
+    A successor has the same first user, and has stored nothing before this exchange ended. An exchange that ran at the
+    same time is a test copy, whose changes do not count. Raises BackupError, SecretsError.
+    """
+    store = open_store(later.config, later.config.backup)
+    ended_ns = max([restored_ns, *(one.made_ns for one in later.backups), *(one.time_ns for one in later.segments)])
+    successors = []
+    for cluster in sorted(clusters_in(store)):
+        all_backups = backups_in(store, cluster)
+        for exchange_id in sorted({backup.exchange for backup in all_backups} - {"", later.exchange.id}):
+            backups = [backup for backup in all_backups if backup.exchange == exchange_id]
+            began_ns = backups[-1].made_ns + 10**9  # a file's name has whole seconds
+            if began_ns <= ended_ns or _is_unrelated(store, backups[0], later.exchange):
+                continue
+            config = replace(later.config, id=cluster)
+            shipped = log_archive.list_segments(config, log_archive.open_log_store(config))
+            segments = [one for one in shipped if one.exchange == exchange_id and one.last > backups[0].entry]
+            exchange = Exchange(exchange_id, later.exchange.created_ns)
+            successors.append(LaterData(config, exchange, has_store=True, backups=backups, segments=segments))
+    return successors
+
+
+def _is_unrelated(store: Store, backup: StoredBackup, exchange: Exchange) -> bool:
+    """Return True if the beginning of a backup shows another first user. A replay reports an unreadable backup."""
+    pieces = store.read(backup.name)
+    try:
+        owner = read_exchange(pieces)
+    except BackupError:
+        return False
+    finally:
+        if isinstance(pieces, Generator):
+            pieces.close()  # ends the download
+    return owner is not None and owner.created_ns != exchange.created_ns

@@ -8,7 +8,7 @@ Like the jump of the ids, this changes the one snapshot from which all nodes sta
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from itertools import count
 from typing import Final, NamedTuple
 
@@ -51,10 +51,13 @@ class Revocations:
             elif type(event) is UserStatusChanged and (user := self._user(event.user_id)):
                 self._limit_status(user, event.status)
 
-    def observe_state(self, later: Machine) -> None:
-        """Take the losses that a later state shows."""
+    def observe_state(self, later: Machine, user_ids: Container[str] | None = None) -> None:
+        """Take the losses that a later state shows, for the given users or for all."""
         for later_user in later.users.values():
-            if user := self._user(later_user.user_id):
+            if user_ids is not None and later_user.user_id not in user_ids:
+                continue
+            user = self._user(later_user.user_id)
+            if user is not None and user.created_ns == later_user.created_ns:  # a rollback issues ids again
                 self._limit_roles(user, later_user.roles)
                 self._limit_status(user, later_user.status)
                 self._limit_orders(user, later_user)

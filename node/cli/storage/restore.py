@@ -184,6 +184,8 @@ def _report_access(access: AccessReport) -> None:
         f"Changes of passwords, API keys and roles are known up to entry {access.last_index}. Tokens of the old "
         "cluster are invalid."
     )
+    for name in access.successors:
+        typer.echo(f"The changes in {name}, which took over later, were read too.")
 
 
 def _report(made: restore.Restored, source: Source, options: restore.Options) -> None:

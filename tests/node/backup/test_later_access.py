@@ -47,6 +47,8 @@ class Log:
         self.machine = Machine()
         self.records = []
         self.hashes = {}
+        self.cluster = "old"
+        self.start_ns = START_NS
         self.add(*(commands.RaiseRules(number) for number in range(2, level + 1)))
         assert self.machine.rules.level == level
         self.add(commands.RegisterUser("admin", "first of admin", int(Role.ADMIN)))
@@ -60,7 +62,7 @@ class Log:
     def add(self, *batch, raw=None):
         """Log commands, and return whether the first was accepted. With `raw`, the entry holds those bytes."""
         index = self.last + 1
-        time_ns = START_NS + index * MINUTE_NS
+        time_ns = self.start_ns + index * MINUTE_NS
         encoded = [encode_command(command) for command in batch]
         self.records.append(LogEntryRecord(index, TERM, entry.encode(time_ns, [raw] if raw else encoded)))
         response = self.machine.apply(index, time_ns, encoded)[0][0]
@@ -70,11 +72,12 @@ class Log:
     def _pack(self, first, last):
         exchange = exchange_of(self.machine).id
         pieces = [self.records[first - 1 : last]]
-        return log_archive.pack_segment("old", "n1", pieces, START_NS + last * MINUTE_NS, self.hashes[last], exchange)
+        time_ns = self.start_ns + last * MINUTE_NS
+        return log_archive.pack_segment(self.cluster, "n1", pieces, time_ns, self.hashes[last], exchange)
 
     def back_up(self, index):
         store = open_store(self.config, self.config.backup)
-        name = name_of("old", "n1", index, START_NS + index * MINUTE_NS, exchange_of(self.machine).id)
+        name = name_of(self.cluster, "n1", index, self.start_ns + index * MINUTE_NS, exchange_of(self.machine).id)
         store.put(name, self._pack(1, index)[1])
         store.touch(marker_of(name))
         return self.config.path.parent / "backups" / name
