@@ -7,6 +7,7 @@ here before a command is proposed. Lookup tries the exact name first, then other
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from typing import Final
 
 import trio
@@ -98,6 +99,23 @@ class Names:
         if same != name:
             self._same.setdefault(same, []).append(user)
         self._alike.update(text for text in _lookalike_forms(name) if text not in (name, same))
+
+
+class NewNames:
+    """The names of users who are about to be created together, and so are not yet known to `Names`."""
+
+    def __init__(self) -> None:
+        self._forms: set[str] = set()
+
+    def add(self, name: str) -> bool:
+        """Add a name and return True, unless it could be mistaken for one that was added before."""
+        with suppress(ValueError):  # its registration fails anyway
+            name = normalize_name(name)
+        forms = _lookalike_forms(name)
+        if not self._forms.isdisjoint(forms):
+            return False
+        self._forms.update((name, *forms))
+        return True
 
 
 def reads_like_an_id(name: str) -> bool:

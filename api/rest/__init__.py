@@ -28,6 +28,7 @@ from api.rest.admin import (
     audit,
     contest_admin,
     corrections,
+    entrant_import,
     fix_sessions,
     generator,
     history_import,
@@ -40,6 +41,7 @@ from api.rest.admin import (
     risk,
     settlement,
     trade_corrections,
+    user_import,
 )
 from api.rest.admin import calendar as rest_calendar
 from api.rest.identity import auth, customers, logins, password_reset, recovery, second_factor, users
@@ -77,9 +79,11 @@ _SERVING: Final[tuple[Route, ...]] = (
     *rankings.ROUTES,
     *contests.ROUTES,
     *contest_admin.ROUTES,
+    *entrant_import.ROUTES,
     *announcements.ROUTES,
     *users.ROUTES,
     *customers.ROUTES,
+    *user_import.ROUTES,
     *admin_accounts.ROUTES,
     *products.ROUTES,
     *market_switch.ROUTES,

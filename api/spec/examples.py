@@ -27,6 +27,9 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "SetEmail": {"email": "ada@example.com", "password": "correct horse"},
     "RecoverPassword": {"username": "admin", "new_password": "battery staple"},
     "CreateUser": {"username": "grace", "password": "correct horse", "roles": ["RiskManager"]},
+    "CheckImport": {"rows": [{"username": "grace", "account_name": "main"}]},
+    "ImportUsers": {"rows": [{"username": "grace", "password": "correct horse", "request_id": _DIGEST[:32]}]},
+    "ImportAccounts": {"rows": [{"user_id": "U00000002", "account_name": "main", "first_deposit": 1_000_000}]},
     "SetRoles": {"roles": ["Trader", "Analyst"]},
     "Reason": {"reason": "review of 23 November"},
     "ResetPassword": {"new_password": "battery staple"},
@@ -103,6 +106,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "Disqualification": {"reason": "traded with a second account"},
     "ResetContest": {"round": 1},
     "AddEntrant": {"username": "ada", "name": "Ada", "student_number": "2026001"},
+    "ImportEntrants": {"rows": [{"username": "ada", "name": "Ada", "request_id": _DIGEST[:32]}]},
     "TableSource": {"text": "name,student number\nAda,2026001"},
     # Prices and history
     "QueryBody": {"query_type": {"Sql": {"query": "SELECT * FROM fills LIMIT 10"}}},

@@ -29,7 +29,7 @@ from qaexchange.bodies import (
     trades,
     users,
 )
-from qaexchange.bodies.admin import cluster, managed, monitoring, oversight, playback, products, statistics
+from qaexchange.bodies.admin import cluster, imports, managed, monitoring, oversight, playback, products, statistics
 from qaexchange.bodies.admin.fix_sessions import FixSessionControlled
 from qaexchange.bodies.ctp import CtpSettings
 from qaexchange.bodies.receipts import Receipt
@@ -65,6 +65,9 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("DELETE", "/api/auth/keys/<key_id>"): (logins.KeyEnded,),
     ("POST", "/api/auth/second-factor/confirm"): (logins.RecoveryCodes,),
     ("POST", "/api/auth/second-factor/end"): (logins.OwnFactorEnded,),
+    ("POST", "/admin/import/users"): (imports.ImportedUsers,),
+    ("POST", "/admin/import/accounts"): (imports.ImportedAccounts,),
+    ("POST", "/admin/contests/<contest_id>/import-entrants"): (imports.ImportedEntrants,),
     ("POST", "/api/auth/reset"): (outcomes.TokensRevoked,),
     ("PUT", "/api/auth/email"): (outcomes.ProfileSet,),
     ("POST", "/admin/users/<user_id>/end-second-factor"): (logins.FactorEnded,),

@@ -31,7 +31,7 @@ SUBJECTS: Final = (
     Subject(
         "users",
         "Create and freeze users, set their roles, and help those who cannot log in.",
-        ("/admin/users", "/admin/names", "/admin/password-recovery"),
+        ("/admin/users", "/admin/names", "/admin/import", "/admin/password-recovery"),
     ),
     Subject("audit", "See who did what.", ("/admin/audit", "/admin/log")),
     Subject("accounts", "Your own accounts: funds, fees and statements.", ("/api/account", "/api/user", "/api/limits")),

@@ -47,13 +47,16 @@ class Exchange:
 
 @asynccontextmanager
 async def exchange(
-    build: Build, users: int, nodes: int = 3, python: str = sys.executable, **tables: dict[str, Any]
+    build: Build,
+    users: int,
+    nodes: int = 3,
+    python: str = sys.executable,
+    module: str = enrolling_node.__name__,
+    **tables: dict[str, Any],
 ) -> AsyncIterator[Exchange]:
-    """Run a new cluster with that many users."""
+    """Run a new cluster with that many users. `module` is `enrolling_node`, or another that runs it."""
     with tempfile.TemporaryDirectory(prefix="qaexchange-bench-") as folder:
-        launch = Launch(
-            python=python, module=enrolling_node.__name__, environ=build.environ | {enrolling_node.VARIABLE: folder}
-        )
+        launch = Launch(python=python, module=module, environ=build.environ | {enrolling_node.VARIABLE: folder})
         async with running(build, nodes, launch, **tables) as cluster:
             await enrolling_node.publish(trio.Path(folder, "wanted"), str(users))
             with trio.fail_after(120):

@@ -25,7 +25,7 @@ from api.tables import roster as roster_table
 from api.tables.problems import problem
 from node.exchange import commands, rejects
 from node.exchange.admin import contest_admin
-from node.exchange.admin.contests import Contest, Status, public_id
+from node.exchange.admin.contests import Contest, Entrant, Status, public_id
 from node.exchange.types import UserStatus
 from qaexchange.bodies.contests import Roster, RosterRow
 
@@ -194,11 +194,13 @@ async def _look_up(call: Call, contest: Contest, row: RosterRow) -> None:
     else:
         row.username, row.existing_name = user.username, user.real_name
         row.status = "entered" if user.user_id in contest.entrants else "existing"
-    _check_entrant(call, contest, "" if user is None else user.user_id, row.name, row.student_number)
+    check_entrant(call, contest, "" if user is None else user.user_id, row.name, row.student_number)
 
 
-def _check_entrant(call: Call, contest: Contest, user_id: str, name: str, number: str) -> None:
-    check_rules(lambda state: contest_admin.check_entrant(state, contest, user_id, name, number), call.context.machine)
+def check_entrant(call: Call, contest: Contest, user_id: str, name: str, number: str, places: int = 1) -> None:
+    """Raise Refused unless a person can enter a contest. A newcomer needs that many free `places`."""
+    check = partial(contest_admin.check_entrant, contest=contest, user_id=user_id, name=name, student_number=number)
+    check_rules(partial(check, places=places), call.context.machine)
 
 
 async def add_entrant(call: Call) -> Result:
@@ -209,29 +211,44 @@ async def add_entrant(call: Call) -> Result:
     body: schemas.AddEntrant = call.body
     found, machine = named(call), call.context.machine
     user = await call.services.names.find(body.username)
-    _check_entrant(call, found, "" if user is None else user.user_id, body.name, body.student_number)
+    check_entrant(call, found, "" if user is None else user.user_id, body.name, body.student_number)
     if body.password is not None:
-        new = admin_schemas.CreateUser(
-            username=body.username,
-            password=body.password,
-            roles=["Trader"],
-            real_name=body.name,
-            request_id=body.request_id,
-        )
-        made = await register_user(call, new, partial(admin_commands.create_user, call.principal))
+        made = await register_user(call, new_user(body), partial(admin_commands.create_user, call.principal))
         user = machine.users[made.data["user_id"]]
     if user is None:
-        detail = f"username {body.username!r}; send a password to create the user"
-        raise Refused(rejects.USER_NOT_FOUND, detail, zh=body.username)
-    terms = found.contest_id, user.user_id, body.name, body.student_number, call.principal.user_id
-    command = commands.AddEntrant(*terms)
-    if body.group is not None and machine.rules.fair_contests:  # older rules have no groups
-        command = commands.AddGroupedEntrant(*terms, group=body.group)
-    done = await call.submit(command)
-    entrant = found.entrants.get(user.user_id)
+        raise unknown_user(body)
+    done = await call.submit(entry_command(call, found, user.user_id, body))
+    return Result(views.entrant_body(entered(found, user.user_id)), done.receipt)
+
+
+def new_user(body: schemas.AddEntrant) -> admin_schemas.CreateUser:
+    return admin_schemas.CreateUser(
+        username=body.username,
+        password=body.password,
+        roles=["Trader"],
+        real_name=body.name,
+        request_id=body.request_id,
+    )
+
+
+def unknown_user(body: schemas.AddEntrant) -> Refused:
+    detail = f"username {body.username!r}; send a password to create the user"
+    return Refused(rejects.USER_NOT_FOUND, detail, zh=body.username)
+
+
+def entry_command(call: Call, contest: Contest, user_id: str, body: schemas.AddEntrant) -> commands.Command:
+    terms = contest.contest_id, user_id, body.name, body.student_number, call.principal.user_id
+    if body.group is not None and call.context.machine.rules.fair_contests:  # older rules have no groups
+        return commands.AddGroupedEntrant(*terms, group=body.group)
+    return commands.AddEntrant(*terms)
+
+
+def entered(contest: Contest, user_id: str) -> Entrant:
+    """Return an entrant who has just been added. Raises Refused."""
+    entrant = contest.entrants.get(user_id)
     if entrant is None:
         raise Refused(rejects.CONTEST_CONFLICT, "another request has just removed this entrant", zh="该参赛者已被移除")
-    return Result(views.entrant_body(entrant), done.receipt)
+    return entrant
 
 
 async def remove_entrant(call: Call) -> Result:

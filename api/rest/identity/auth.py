@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from dataclasses import dataclass
+from typing import Any, Final, Generic, TypeVar
 
 from msgspec.structs import replace
 
@@ -64,38 +65,69 @@ def _is_from_node(call: Call) -> bool:
     return True
 
 
-async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:
-    """Register a user, after normalizing the user name.
+@dataclass(frozen=True, slots=True)
+class Registration(Generic[NewUser]):
+    """A request for a new user that has passed its checks, with the hash of its password."""
 
-    The slow password hash is skipped if the name is rejected or the request is a retry.
+    body: NewUser
+    password_hash: str
+    is_retry: bool  # the user exists, and was created with this request's key and password
+
+
+async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:
+    """Register a user, after normalizing the user name."""
+    registration = await prepare_registration(call, body)
+    made = await call.submit(await registration_command(call, registration, command))
+    await confirm_registration(call, registration, made)
+    return made
+
+
+async def prepare_registration(call: Call, body: NewUser) -> Registration[NewUser]:
+    """Check a request for a new user, and hash its password. Raises ApiError.
+
+    The slow hash is skipped if the name is rejected or the request is a retry.
     """
     assert body.password is not None
     email_addresses.checked(body.email)
-    services = call.services
-    caller = call.maybe_principal.user if call.maybe_principal is not None else None
+    services, caller = call.services, _caller(call)
     name = await services.names.for_registration(body.username, body.request_id)
     known = call.context.machine.usernames.get(name)
     if known is not None:
         await _check_retry_password(call, known, body, caller)
-        password_hash = known.password_hash  # the exchange returns the original result and ignores this hash
+        # The exchange returns the original result, and ignores this hash.
+        return Registration(body, known.password_hash, is_retry=True)
+    if caller is None:
+        registration_quota.check(services, call.origin, take=False)
+    if services.context.settings.refuse_common_passwords:
+        await refuse_common("password", body.password, name)
+    if caller is None:
+        digest = services.unknown_users.digest(name).hex()
+        claimant = Requester(Priority.UNAUTHENTICATED, digest, address_key(call.origin))
     else:
-        if caller is None:
-            registration_quota.check(services, call.origin, take=False)
-        if services.context.settings.refuse_common_passwords:
-            await refuse_common("password", body.password, name)
-        anonymous = Requester(
-            Priority.UNAUTHENTICATED, services.unknown_users.digest(name).hex(), address_key(call.origin)
-        )
-        claimant = anonymous if caller is None else authenticated_requester(caller, call.origin)
-        password_hash = await services.passwords.hash(body.password, claimant)
-        # the name may have been taken during hashing
-        name = await services.names.for_registration(body.username, body.request_id)
-        if caller is None:
-            registration_quota.check(services, call.origin, take=True)
-    made = await call.submit(_create_user_command(call, command(replace(body, username=name), password_hash)))
-    if known is None and made.data.get("repeated"):  # a concurrent request registered the user first
-        await _check_retry_password(call, call.context.machine.usernames[name], body, caller)
-    return made
+        claimant = authenticated_requester(caller, call.origin)
+    return Registration(body, await services.passwords.hash(body.password, claimant), is_retry=False)
+
+
+async def registration_command(
+    call: Call, registration: Registration[NewUser], command: Callable[[NewUser, str], RegisterUser]
+) -> Command:
+    """Return the command for a prepared registration, which must be submitted at once. Raises ApiError."""
+    body = registration.body
+    name = await call.services.names.for_registration(body.username, body.request_id)  # taken during the hashing?
+    if _caller(call) is None and not registration.is_retry:
+        registration_quota.check(call.services, call.origin, take=True)
+    return _create_user_command(call, command(replace(body, username=name), registration.password_hash))
+
+
+async def confirm_registration(call: Call, registration: Registration[NewUser], made: Result) -> None:
+    """Raise Refused if a concurrent request with the same key created the user first, with another password."""
+    if not registration.is_retry and made.data.get("repeated"):
+        user = call.context.machine.users[made.data["user_id"]]
+        await _check_retry_password(call, user, registration.body, _caller(call))
+
+
+def _caller(call: Call) -> User | None:
+    return None if call.maybe_principal is None else call.maybe_principal.user
 
 
 async def _check_retry_password(call: Call, known: User, body: NewUser, requester: User | None) -> None:

@@ -27,6 +27,7 @@ from node.exchange.execution.evictions import may_lack_orders
 from node.exchange.funds import restrictions
 from node.exchange.funds.cash_flows import flows
 from node.exchange.funds.ledger import Account
+from node.exchange.machine import Machine
 from node.exchange.types import FUNDS_FLOWS_KEPT
 
 VIEW: Final = actions.VIEW_ACCOUNT
@@ -46,9 +47,8 @@ async def open_account(call: Call) -> Result:
     body: trading_schemas.OpenAccount = call.body
     opened = await call.submit(trading_commands.open_account(call.context, call.principal, body))
     account_id = opened.data["account_id"]
-    machine = call.context.machine
-    if not opened.data.get("repeated") and restrictions.is_restricted(machine, machine.accounts[account_id]):
-        opened.data["warning"] = f"{account_id} has inherited a freeze or a limit from its owner's other accounts"
+    if warning := inheritance_warning(call.context.machine, opened):
+        opened.data["warning"] = warning
     if not body.init_cash:
         return opened
     try:
@@ -66,6 +66,14 @@ async def open_account(call: Call) -> Result:
         )
         raise
     return Result({**opened.data, "init_cash": render.money(body.init_cash)}, funded.receipt)
+
+
+def inheritance_warning(machine: Machine, opened: Result) -> str:
+    """Return a warning if an account that has just been opened is frozen or limited."""
+    account_id = opened.data["account_id"]
+    if opened.data.get("repeated") or not restrictions.is_restricted(machine, machine.accounts[account_id]):
+        return ""
+    return f"{account_id} has inherited a freeze or a limit from its owner's other accounts"
 
 
 async def deposit(call: Call) -> Result:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
@@ -10,6 +11,7 @@ import typer
 
 from api.tables.roster import BYTES_MAX
 from api.tables.writer import write_csv
+from node.cli.admin.import_requests import send_rows
 from node.cli.admin.user_import import write_passwords
 from node.cli.cluster import RequestFailed
 from node.cli.numbers import decimal
@@ -20,7 +22,8 @@ from node.cli.subcommands import group, subcommand
 from node.host.runtime import entropy
 from node.host.security import private_files
 from node.host.terminal.screen import say
-from qaexchange import ClientError, SyncClient
+from qaexchange import SyncClient
+from qaexchange.bodies.admin.imports import EntrantToImport
 from qaexchange.bodies.contests import Contest, Entrant, Roster
 from storage.times import time_ns
 
@@ -172,19 +175,18 @@ def roster(
         data = write_csv([("Student number", "Name", "User name", "Password"), *slips])
         path = write_passwords(table.with_name(f"{table.stem}.passwords.csv"), data, named=False)
         say(f"The passwords are in {path}, {private_files.READERS}.", err=True)
-    for row in rows:
-        try:
-            client.add_entrant(
-                contest_id,
-                row.username,
-                row.name,
-                student_number=row.student_number,
-                password=passwords.get(row.username),
-                group=row.group or None,
-            )
-        except ClientError:
-            say(f"Stopped at line {row.line}. Run the same command again to resume.", err=True)
-            raise
+    people = [
+        EntrantToImport(
+            username=row.username,
+            name=row.name,
+            student_number=row.student_number,
+            password=passwords.get(row.username),
+            group=row.group or None,
+            request_id=client.session.new_id(),
+        )
+        for row in rows
+    ]
+    send_rows(partial(client.import_entrants, contest_id), people, [row.line for row in rows])
     return [msgspec.structs.replace(row, status="entered") for row in rows]
 
 

@@ -4,27 +4,16 @@ or email addresses.
 
 from __future__ import annotations
 
-from decimal import Decimal
+from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Final, cast
 
 import msgspec
-import trio
 
-from api.errors import Refused
-from api.identity.names import Names
-from node.cli.admin.import_requests import REMARK, create
+from api.identity.names import NewNames
+from node.cli.admin.import_requests import current_leader, user_request_id
 from node.cli.admin.import_rows import CellError, ImportUser, raise_errors
-from node.cli.subcommands import pages
-from node.exchange.levels.rules import LEVELS, NEWEST
-from node.exchange.machine import Machine
-from node.exchange.types import FUNDS_FLOWS_KEPT
-from node.host.runtime import entropy
-from qaexchange import RateLimited, Rejected, SyncClient
-from qaexchange.admin import UserRow
-
-USERS_MAX: Final = 1_000_000
+from qaexchange import SyncClient
+from qaexchange.bodies.admin.imports import ROWS_MAX, CheckedRow, RowToCheck
 
 
 class ExistingUser(msgspec.Struct, frozen=True):
@@ -43,131 +32,93 @@ def find_existing_users(
     With `existing`, also accept users who were created in another way. Raises TableError if a name, phone number or
     email address belongs to another user, or if a first deposit differs from the one already made.
     """
-    all_users: list[UserRow] = pages(client.users, USERS_MAX).items
-    wrong: list[CellError] = []
-    named = trio.run(_match_names, all_users, wanted, wrong)
-    if LEVELS[min(client.cluster()["rules"]["level"], NEWEST.level) - 1].unique_contacts:
-        wrong += _shared_contacts(all_users, wanted, named)
-    found: dict[str, ExistingUser] = {}
-    for one in wanted:
-        row = named.get(one.username)
-        if row is None:
-            continue
-        if row.status != "active":
-            wrong.append(
-                CellError(one.line, "username", one.username, f"{row.user_id} is {row.status}; remove the row")
-            )
-            continue
-        known = _existing_accounts(client, one, row.user_id, wrong)
-        if existing or known.funded or _has_given_roles(one, row) or _was_imported(client, one, secret):
-            found[one.username] = known
+    checked, unique_contacts = _check(client, wanted, secret)
+    wrong = list(_shared_contacts(wanted, checked)) if unique_contacts else []
+    new_names = NewNames()
+    known_users: dict[str, ExistingUser] = {}
+    for user in wanted:
+        row = checked[user.username][0]
+        problem = row.name_problem
+        if row.user_id is None:
+            if not problem and not new_names.add(user.username):
+                problem = "looks like a name in an earlier row; use another name"
+        elif row.status != "active":
+            problem = f"{row.user_id} is {row.status}; remove the row"
         else:
-            allowed = (
-                f"belongs to {row.user_id}, who was not imported from this machine; use another name, or add --existing"
-            )
-            wrong.append(CellError(one.line, "username", one.username, allowed))
+            known = _existing_user(user, row.user_id, checked[user.username], wrong)
+            known_users[user.username] = known
+            if not (existing or known.funded or row.is_imported or _has_given_roles(user, row)):
+                problem = (
+                    f"belongs to {row.user_id}, who was not imported from this machine; use another name, or add "
+                    "--existing"
+                )
+        if problem:
+            wrong.append(CellError(user.line, "username", user.username, problem))
     raise_errors(table, wrong)
-    return found
+    return known_users
 
 
-def _has_given_roles(one: ImportUser, row: UserRow) -> bool:
+def _check(client: SyncClient, wanted: list[ImportUser], secret: bytes) -> tuple[dict[str, list[CheckedRow]], bool]:
+    """Ask the exchange about each account, and each user without one. Return its results by user name, and True if
+    phone numbers and email addresses must be unique.
+    """
+    rows: list[RowToCheck] = []
+    for user in wanted:
+        request_id = user_request_id(user.username, secret) if secret else ""
+        person = RowToCheck(username=user.username, request_id=request_id, phone=user.phone, email=user.email)
+        names = [account.name for account in user.accounts] or [""]
+        rows += [{**person, "account_name": name} for name in names]
+    checked: dict[str, list[CheckedRow]] = {user.username: [] for user in wanted}
+    unique_contacts = False
+    for start in range(0, len(rows), ROWS_MAX):
+        batch = rows[start : start + ROWS_MAX]
+        with current_leader():
+            response = client.check_import(batch)
+        unique_contacts = response.unique_contacts
+        for row, result in zip(batch, response.rows, strict=True):
+            checked[row["username"]].append(result)
+    return checked, unique_contacts
+
+
+def _has_given_roles(user: ImportUser, row: CheckedRow) -> bool:
     """Return True if an existing user has exactly the roles listed in the import file, and these roles show that an
     administrator created the user.
 
     Self-registered users always have just the Trader role.
     """
-    return {*row.roles} == {*one.roles} != {"Trader"}
+    return {*row.roles} == {*user.roles} != {"Trader"}
 
 
-def _was_imported(client: SyncClient, one: ImportUser, secret: bytes) -> bool:
-    """Return True if an earlier `user import` created this existing user.
-
-    The check resends the create-user request with the import's idempotency key. The name is taken, so no user is
-    created, but the error shows whether the key was used before. The request counts as a failed login, so use this
-    check as a last resort.
-    """
-    if not secret:
-        return False
-    try:
-        create(client, one, entropy.random_password(), secret)
-    except RateLimited:  # the password is checked only if the request id matches
-        return True
-    except Rejected as refused:
-        if refused.name not in ("USERNAME_TAKEN", "REQUEST_ID_REUSED"):
-            raise
-        return refused.name == "REQUEST_ID_REUSED"
-    return True
-
-
-async def _match_names(
-    all_users: list[UserRow], wanted: list[ImportUser], wrong: list[CellError]
-) -> dict[str, UserRow]:
-    """Match the names in the import file to existing users, and return those users by name. Append an error to `wrong`
-    for each new name that the exchange would reject.
-
-    This uses the exchange's own name checks, and treats each new name as taken for the rows after it.
-    """
-    users = {f"U{number:08d}": row for number, row in enumerate(all_users, 1)}
-    usernames = {row.username: row for row in all_users}
-    names = Names(cast(Machine, SimpleNamespace(users=users, usernames=usernames)))
-    found: dict[str, UserRow] = {}
-    for one in wanted:
-        if (known := await names.find(one.username)) is not None:
-            found[one.username] = cast(UserRow, known)
-            continue
-        try:
-            await names.for_registration(one.username, "")
-        except Refused as refused:
-            wrong.append(CellError(one.line, "username", one.username, refused.body.message))
-        users[f"U{len(users) + 1:08d}"] = usernames[one.username] = cast(UserRow, one)
-    return found
-
-
-def _shared_contacts(all_users: list[UserRow], wanted: list[ImportUser], named: dict[str, UserRow]) -> list[CellError]:
-    """Return an error for each phone number or email address in the import file that belongs to another user, on the
+def _shared_contacts(wanted: list[ImportUser], checked: dict[str, list[CheckedRow]]) -> Iterator[CellError]:
+    """Yield an error for each phone number or email address in the import file that belongs to another user, on the
     exchange or in an earlier row.
     """
-    found = []
-    for field in ("phone", "email"):
-        whose: dict[str, UserRow | ImportUser] = {
-            getattr(row, field): row for row in all_users if row.status != "deleted"
-        }
-        for one in wanted:
-            value = getattr(one, field)
-            owner = whose.setdefault(value, one) if value else one
-            if owner is not one and owner is not named.get(one.username):
-                found.append(
-                    CellError(one.line, field, value, f"already belongs to {owner.username}; it must be unique")
-                )
-    return found
+    owners: dict[str, str] = {}
+    for user in wanted:
+        row = checked[user.username][0]
+        for field, contact, owner in (("phone", user.phone, row.phone_owner), ("email", user.email, row.email_owner)):
+            if not contact:
+                continue
+            owner = owner or owners.setdefault(contact, user.username)
+            if owner != user.username:
+                yield CellError(user.line, field, contact, f"already belongs to {owner}; it must be unique")
 
 
-def _existing_accounts(client: SyncClient, one: ImportUser, user_id: str, wrong: list[CellError]) -> ExistingUser:
-    """Look up an existing user's accounts and find those that have received their first deposit."""
-    accounts = {account.account_name: account.account_id for account in client.accounts(user_id)}
-    funded = set()
-    for account in one.accounts:
-        account_id = accounts.get(account.name)
-        paid = _first_deposit(client, account_id) if account.money is not None and account_id is not None else None
-        if account_id is None or paid is None:
+def _existing_user(user: ImportUser, user_id: str, rows: list[CheckedRow], wrong: list[CellError]) -> ExistingUser:
+    """Collect an existing user's accounts, and append an error for each first deposit that differs from the file's."""
+    accounts: dict[str, str] = {}
+    funded: set[str] = set()
+    for account, row in zip(user.accounts, rows, strict=False):  # a user without accounts also has a row
+        if row.account_id is None:
             continue
-        funded.add(account_id)
-        if paid and paid != account.money:
+        accounts[account.name] = row.account_id
+        if account.money is None or row.first_deposit is None:
+            continue
+        funded.add(row.account_id)
+        if row.first_deposit and row.first_deposit != account.money:
             allowed = (
-                f"{account_id} already received {paid:f} as its first deposit; put that amount in the file, and add "
-                "the rest with `account deposit --for`"
+                f"{row.account_id} already received {row.first_deposit:f} as its first deposit; put that amount in "
+                "the file, and add the rest with `account deposit --for`"
             )
             wrong.append(CellError(account.line, "money", f"{account.money:f}", allowed))
     return ExistingUser(user_id, accounts, frozenset(funded))
-
-
-def _first_deposit(client: SyncClient, account_id: str) -> Decimal | None:
-    """Return the amount that an earlier user import deposited into an account, or None if it made no deposit.
-
-    Return 0 if the amount is unknown because the account's oldest transactions may have been discarded.
-    """
-    flows = pages(client.transactions, FUNDS_FLOWS_KEPT, account_id).items
-    for flow in flows:
-        if flow.remark == REMARK:
-            return Decimal(flow.amount)
-    return Decimal(0) if len(flows) == FUNDS_FLOWS_KEPT else None  # 0: the record may have been evicted

@@ -1,24 +1,30 @@
-"""Idempotent requests for `qaexchange user import`.
+"""Requests of `qaexchange user import` and `contest roster`, which send many rows at a time.
 
-Each request id is derived from the row, so repeating an interrupted import does nothing twice. Ids for creating users
-are also keyed with a local secret. Registration is public and accepts any request id, so an attacker who could guess
-one would be mistaken for the imported user and receive the deposit.
+The idempotency key of a new user is derived from the name, so that a repeated import recognises its own users. It is
+also keyed with a local secret. Registration is public and accepts any key, so an attacker who could guess one would be
+mistaken for the imported user and receive the deposit.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from hashlib import blake2b
-from typing import Final
+from typing import Final, TypeVar
 
 from api.identity.normalization import canonical_name
-from node.cli.admin.import_rows import Account, ImportUser
+from node.cli.cluster import RequestFailed
 from node.cli.credentials import state_dir
 from node.host.errors import SecretsError
 from node.host.runtime import entropy
 from node.host.security import private_files
-from qaexchange import SyncClient
+from node.host.terminal.screen import say
+from qaexchange import ClientError
+from qaexchange.bodies.admin.imports import ROWS_MAX
 
-REMARK: Final = "first deposit, from a table"
+Row = TypeVar("Row")
+Done = TypeVar("Done")
+
 KEY_BYTES: Final = 32
 
 
@@ -42,32 +48,38 @@ def key(*, make: bool) -> bytes:
     return made
 
 
-def create(client: SyncClient, one: ImportUser, password: str, secret: bytes) -> str:
-    """Create the user, unless the same request already did, and return the user id. Raises ClientError."""
-    return client.create_user(
-        one.username,
-        password,
-        one.roles,
-        phone=one.phone or None,
-        email=one.email or None,
-        real_name=one.real_name or None,
-        request_id=_id("user", one.username, secret=secret),
-    ).user_id
-
-
-def open_account(client: SyncClient, one: ImportUser, user_id: str, account: Account) -> str:
-    """Open the account and return its id. Raises ClientError."""
-    request_id = _id("account", one.username, account.name)
-    return client.open_account(account.name, user_id=user_id, request_id=request_id).account_id
-
-
-def deposit(client: SyncClient, one: ImportUser, account: Account, account_id: str) -> None:
-    """Make an account's first deposit. A repeat with a different amount is rejected. Raises ClientError."""
-    assert account.money is not None
-    request_id = _id("money", one.username, account.name)
-    client.deposit_for(account_id, account.money, remark=REMARK, request_id=request_id)
-
-
-def _id(what: str, username: str, *more: str, secret: bytes = b"") -> str:
-    message = "\n".join([what, canonical_name(username), *more]).encode()
+def user_request_id(username: str, secret: bytes) -> str:
+    """Return the idempotency key that creates a user. Every release must derive the same keys."""
+    message = f"user\n{canonical_name(username)}".encode()
     return f"table:{blake2b(message, digest_size=16, key=secret).hexdigest()}"
+
+
+@contextmanager
+def current_leader() -> Iterator[None]:
+    """Explain the error of a leader that does not have the routes for imports. Raises RequestFailed."""
+    try:
+        yield
+    except ClientError as error:
+        if error.name != "ROUTE_NOT_FOUND":
+            raise
+        raise RequestFailed(
+            "the leader runs a release before 0.20.0, which cannot take this import. Upgrade the nodes, and run the "
+            "same command again; nothing is imported twice"
+        ) from None
+
+
+def send_rows(send: Callable[[Sequence[Row]], list[Done]], rows: Sequence[Row], lines: Sequence[int]) -> list[Done]:
+    """Send rows until all are done, and return their results. Raises ClientError or RequestFailed.
+
+    `lines` has each row's line in the table.
+    """
+    results: list[Done] = []
+    while (start := len(results)) < len(rows):
+        try:
+            with current_leader():
+                results += send(rows[start : start + ROWS_MAX])
+        except ClientError:
+            advice = "Run the same command again to resume; nothing is imported twice"
+            say(f"Stopped at line {lines[start]}. {advice}.", err=True)
+            raise
+    return results

@@ -21,10 +21,11 @@ from node.cli.spreadsheet import as_text, encoding_note
 from node.host.runtime import entropy
 from node.host.security import private_files
 from node.host.terminal.screen import say
-from qaexchange import ClientError, SyncClient
+from qaexchange import SyncClient
+from qaexchange.bodies.admin.imports import ROWS_MAX, AccountToImport, UserToImport
 
 PERMISSIONS: Final = frozenset(("CreateUser", "OpenAccount", "DepositWithdraw"))
-PROGRESS_EVERY: Final = 100  # users
+PROGRESS_EVERY: Final = 2 * ROWS_MAX  # users
 
 TableArgument = Annotated[Path, typer.Argument(metavar="TABLE", help="CSV file, as saved by a spreadsheet.")]
 DryRunOption = Annotated[
@@ -84,19 +85,15 @@ def import_(
     if first:
         path = _write(passwords or table.with_name(f"{table.stem}.passwords.csv"), first, named=passwords is not None)
         say(f"Initial passwords are in {path}, {private_files.READERS}.", err=True)
-    done: list[Imported] = []
-    for number, one in enumerate(wanted, 1):
-        try:
-            done += _import_user(client, one, known.get(one.username), first.get(one.username, ""), secret)
-        except ClientError:
-            say(
-                f"Stopped at line {one.line}. Run the same command again to resume; nothing is imported twice.",
-                err=True,
-            )
-            raise
-        if number % PROGRESS_EVERY == 0 and number < len(wanted):
-            say(f"{number} of {len(wanted)} users", err=True)
-    return _all(done)
+    report = {user.username: list(_rows(user, known.get(user.username))) for user in wanted}
+    for start in range(0, len(wanted), ROWS_MAX):
+        users = wanted[start : start + ROWS_MAX]
+        _create_users(client, [user for user in users if user.username not in known], first, secret, report)
+        _open_accounts(client, [row for user in users for row in report[user.username]])
+        count = start + len(users)
+        if count % PROGRESS_EVERY == 0 and count < len(wanted):
+            say(f"{count} of {len(wanted)} users", err=True)
+    return _all([row for rows in report.values() for row in rows])
 
 
 def _all(rows: list[Imported]) -> Rows:
@@ -121,20 +118,44 @@ def _rows(one: ImportUser, known: ExistingUser | None) -> Iterator[Imported]:
         new = []
 
 
-def _import_user(
-    client: SyncClient, one: ImportUser, known: ExistingUser | None, password: str, secret: bytes
-) -> list[Imported]:
-    """Create the user, accounts and first deposits that do not exist yet. Raises ClientError."""
-    user_id = known.user_id if known is not None else requests.create(client, one, password, secret)
-    rows = list(_rows(one, known))
+def _create_users(
+    client: SyncClient,
+    users: list[ImportUser],
+    passwords: dict[str, str],
+    secret: bytes,
+    report: dict[str, list[Imported]],
+) -> None:
+    """Create users, and add their ids to their rows of the report. Raises ClientError."""
+    new_users = [
+        UserToImport(
+            username=user.username,
+            password=passwords[user.username],
+            roles=user.roles,
+            phone=user.phone,
+            email=user.email,
+            real_name=user.real_name,
+            request_id=requests.user_request_id(user.username, secret),
+        )
+        for user in users
+    ]
+    results = requests.send_rows(client.import_users, new_users, [user.line for user in users])
+    for user, result in zip(users, results, strict=True):
+        for row in report[user.username]:
+            row.user_id = result.user_id
+
+
+def _open_accounts(client: SyncClient, rows: list[Imported]) -> None:
+    """Open the missing accounts of these rows of the report, and make the missing deposits. Raises ClientError."""
+    rows = [row for row in rows if "account" in row.new or "money" in row.new]
+    accounts = []
     for row in rows:
-        row.user_id = user_id
-    for row, account in zip(rows, one.accounts, strict=False):  # a user without accounts also has a row
-        if row.account_id is None:
-            row.account_id = requests.open_account(client, one, user_id, account)
-        if "money" in row.new:
-            requests.deposit(client, one, account, row.account_id)
-    return rows
+        assert row.user_id is not None and row.account_name is not None
+        accounts.append(AccountToImport(user_id=row.user_id, account_name=row.account_name, first_deposit=row.money))
+    results = requests.send_rows(client.import_accounts, accounts, [row.line for row in rows])
+    for row, result in zip(rows, results, strict=True):
+        row.account_id = result.account_id
+        if result.warning:
+            say(f"line {row.line}: {result.warning}", err=True)
 
 
 def _write(path: Path, first: dict[str, str], *, named: bool) -> Path:

@@ -232,9 +232,11 @@ def delete(state: State, command: DeleteContest, raw: bytes, events: list[Event]
 # Entrants
 
 
-def check_entrant(state: State, contest: Contest, user_id: str, name: str, student_number: str) -> None:
+def check_entrant(
+    state: State, contest: Contest, user_id: str, name: str, student_number: str, places: int = 1
+) -> None:
     """Raise Refused unless the contest can accept a new entrant with these details. `user_id` is empty for a user who
-    does not exist yet.
+    does not exist yet. `places` counts this entrant and those who are added with them.
     """
     _check_unfinished(contest)
     if not is_label(name):
@@ -247,11 +249,11 @@ def check_entrant(state: State, contest: Contest, user_id: str, name: str, stude
             )
     if user_id in contest.entrants:
         return
-    if len(contest.entrants) >= ENTRANTS_MAX:
+    if len(contest.entrants) + places > ENTRANTS_MAX:
         raise Refused(rejects.CONTEST_CONFLICT, Message("contest_full", most=ENTRANTS_MAX))
-    if sum(len(one.entrants) for one in state.contests.by_id.values()) >= ALL_ENTRANTS_MAX:
+    if sum(len(one.entrants) for one in state.contests.by_id.values()) + places > ALL_ENTRANTS_MAX:
         raise Refused(rejects.CONTEST_CONFLICT, Message("contest_entrants_full", most=ALL_ENTRANTS_MAX))
-    _check_room(state, 1)
+    _check_room(state, places)
 
 
 def add_entrant(state: State, command: AddEntrant, raw: bytes, events: list[Event]) -> None:

@@ -306,6 +306,10 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(admin, "modify_contest", cup, instruments=["cu"])
         await of(admin, "read_roster", cup, "007 Ada")
         ada = await of(admin, "add_entrant", cup, "007", "Ada", password="correct horse")
+        await of(admin, "import_entrants", cup, [{"username": "007", "name": "Ada", "request_id": "ada"}])
+        await of(admin, "check_import", [{"username": "fay"}])
+        (fay,) = await of(admin, "import_users", [{"username": "fay", "password": PASSWORD, "request_id": "fay"}])
+        await of(admin, "import_accounts", [{"user_id": fay.user_id, "account_name": "main", "first_deposit": 5}])
         for name in ("open_contest", "pause_contest", "contest", "entrants", "leaderboard", "entrant_pairs"):
             await of(admin, name, cup)
         await of(admin, "contests")

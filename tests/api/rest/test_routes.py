@@ -178,6 +178,8 @@ OURS = {
     "GET /api/contests/{}/totals", "POST /admin/contests/{}/finalize",
     *(f"POST /admin/contests/{{}}/entrants/{{}}/{part}" for part in ("disqualify", "reinstate")),
     *(f"POST /admin/contests/{{}}/{part}" for part in ("open", "pause", "finish", "reset", "entrants", "read-roster")),
+    "POST /admin/contests/{}/import-entrants",
+    *(f"POST /admin/import/{part}" for part in ("check", "users", "accounts")),
     "POST /api/order/read-table", "POST /admin/holidays/read-table",
     "POST /admin/holidays", "GET /admin/calendar", "GET /admin/settlement/prices", "GET /api/market/session",
     "POST /auth/realms/shinnytech/protocol/openid-connect/token", "GET /auth/realms/shinnytech/rest/get-grant/tq",

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.integration
 
 
 ENTRANTS = "/admin/contests/K1/entrants"
+IMPORT = "/admin/contests/K1/import-entrants"
 
 
 @pytest.fixture(scope="module")
@@ -44,8 +45,13 @@ def correct(page: Page) -> None:
 
 
 def is_second(request: Request) -> bool:
-    """Return True for the request that enters the roster's second student."""
-    return request.url.endswith(ENTRANTS) and '"008"' in (request.post_data or "")
+    """Return True for the request that begins with the roster's second student."""
+    return request.url.endswith(IMPORT) and request.post_data_json["rows"][0]["username"] == "008"
+
+
+def enter_only_first(route) -> None:
+    """Make the exchange stop after the first row, as it does when hashing is slow."""
+    route.continue_(post_data={"rows": route.request.post_data_json["rows"][:1]})
 
 
 def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tools: Path) -> None:
@@ -63,8 +69,8 @@ def test_a_class_from_roster_to_result(open_page: OpenPage, market: Market, tool
     expect(page.get_by_text("The file is read as GBK.")).to_be_visible()
     held = []
     page.route(
-        f"**{ENTRANTS}",
-        lambda route: held.append(route) if is_second(route.request) and not held else route.continue_(),
+        f"**{IMPORT}",
+        lambda route: held.append(route) if is_second(route.request) and not held else enter_only_first(route),
     )
     with page.expect_request(is_second):
         page.get_by_role("button", name="Enter 2 entrants").click()

@@ -134,7 +134,7 @@ def post(path: str) -> Callable[[Callable[Concatenate[Any, P], T]], Operation[P,
 
 
 def write(
-    method: str, path: str, *, reached: int = 0, share: float = 0.0, optional_id: bool = False
+    method: str, path: str, *, part: str = "", reached: int = 0, share: float = 0.0, optional_id: bool = False
 ) -> Callable[[Callable[Concatenate[Any, P], T]], Operation[P, T]]:
     """Return a decorator that turns a method signature into a REST request that changes the exchange's state.
 
@@ -142,7 +142,7 @@ def write(
     means that a generated `request_id` is dropped if the exchange rejects it (`retry.rejects_request_id`).
     """
     return lambda declared: Operation(
-        Endpoint(method, path, declared, mutating=True, reached=reached, share=share, optional_id=optional_id), declared
+        Endpoint(method, path, declared, part, share, mutating=True, reached=reached, optional_id=optional_id), declared
     )
 
 

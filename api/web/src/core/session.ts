@@ -184,7 +184,9 @@ function keysOf(body: {
   request_id?: string
   client_order_id?: string
   orders?: { client_order_id?: string }[]
+  rows?: { request_id?: string }[]
 }): string[] {
+  if (body.rows) return body.rows.map((row) => row.request_id ?? '')
   return body.orders?.map((one) => one.client_order_id ?? '') ?? [body.request_id ?? body.client_order_id ?? '']
 }
 

@@ -5,15 +5,19 @@ from __future__ import annotations
 import csv
 import io
 import json
+import os
+from hashlib import blake2b
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
 
+from api.rest.admin import import_batches
+from node.cli.admin import import_requests
 from node.cli.admin.user_import import write_passwords
 from node.exchange.types import Role
 from qaexchange import SyncClient, Unavailable
+from qaexchange.bodies.admin.imports import ROWS_MAX
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.api.exchange import YUAN, Node
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
@@ -91,25 +95,62 @@ def test_a_second_file_of_passwords_is_said_to_replace_the_first(tmp_path, capsy
     assert f"lists a user of {second.name}, that password does not work" in capsys.readouterr().err
 
 
-async def test_interrupted_import_resumes(
-    typed: Type,  # noqa: F811
-    node: Node,  # noqa: F811
-    table: Path,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    deposit = SyncClient.deposit_for
+@pytest.mark.parametrize("call", ["import_users", "import_accounts"])
+async def test_interrupted_import_resumes(typed, node, table, monkeypatch, call):  # noqa: F811
+    send = getattr(SyncClient, call)
 
-    def fail_after(self: SyncClient, account_id: str, amount: Any, **more: Any) -> Any:
-        done = deposit.__get__(self, SyncClient)(account_id, amount, **more)
-        if amount == 500:
-            raise Unavailable("gone", asked="deposit")
-        return done
+    def lose_response(self, rows):
+        send.__get__(self, SyncClient)(rows[:1])
+        raise Unavailable("gone", asked=call)
 
-    monkeypatch.setattr(SyncClient, "deposit_for", fail_after)
-    await typed(f"user import {table}", status=1, stdin=Lines, says="Run the same command again to resume")
-    monkeypatch.setattr(SyncClient, "deposit_for", deposit)
+    monkeypatch.setattr(SyncClient, call, lose_response)
+    await typed(f"user import {table}", status=1, stdin=Lines, says="Stopped at line 2. Run the same command again")
+    monkeypatch.setattr(SyncClient, call, send)
     await typed(f"user import {table}")
     assert money(node) == {"张三/main": 1_000_000, "张三/套利": 500} and "007" in node.machine.usernames
+    assert not any(user.login_failures or user.places for user in node.machine.users.values())
+
+
+async def test_a_long_table_is_imported_in_order_when_hashing_is_slow(typed, node, table, monkeypatch):  # noqa: F811
+    monkeypatch.setattr(import_batches, "PREPARE_S", 0)
+    names = [f"person-{number}" for number in range(ROWS_MAX + 2)]
+    write(table.parent, "user,money\n" + "".join(f"{name},{number + 1}\n" for number, name in enumerate(names)))
+    reported = json.loads(await typed(f"user import {table} --json"))["items"]
+    assert list(money(node).items()) == [(f"{name}/main", number + 1) for number, name in enumerate(names)]
+    accounts = [node.machine.accounts[row["account_id"]] for row in reported]
+    assert [(account.user.username, account.user.user_id) for account in accounts] == [
+        (row["username"], row["user_id"]) for row in reported
+    ]
+
+
+async def test_an_import_of_the_last_release_is_resumed(typed, node, table):  # noqa: F811
+    """The keys and the remark are those that 0.19.0 sent."""
+    secret = import_requests.key(make=True)
+
+    def key(text, secret=b""):
+        return f"table:{blake2b(text.encode(), digest_size=16, key=secret).hexdigest()}"
+
+    def import_as_before():
+        with SyncClient([node.url]) as client:
+            client.use_token(os.environ["QAEXCHANGE_TOKEN"])
+            for name in ("ada", "eve"):
+                user = client.create_user(name, "correct horse", request_id=key(f"user\n{name}", secret))
+            account = client.open_account("main", user_id=user.user_id, request_id=key("account\neve\nmain"))
+            remark = "first deposit, from a table"
+            client.deposit_for(account.account_id, 2, remark=remark, request_id=key("money\neve\nmain"))
+
+    await trio.to_thread.run_sync(import_as_before)
+    write(table.parent, "user,money\nada,1\neve,2\n")
+    reported = json.loads(await typed(f"user import {table} --json"))["items"]
+    assert [row["new"] for row in reported] == [["account", "money"], []]
+    assert money(node) == {"ada/main": 1, "eve/main": 2}
+
+
+async def test_a_leader_of_the_last_release_is_named_as_the_cause(typed, node, table, monkeypatch):  # noqa: F811
+    endpoint = SyncClient.check_import.start
+    monkeypatch.setattr(endpoint, "path", "/admin/unknown-to-this-leader")
+    await typed(f"user import {table}", status=1, stdin=Lines, says="the leader runs a release before 0.20.0")
+    assert len(node.machine.users) == 1 and not table.with_name("people.passwords.csv").exists()
 
 
 @pytest.mark.parametrize(
@@ -120,6 +161,7 @@ async def test_interrupted_import_resumes(
             "line 3, username 'Bob': belongs to U00000002, who was not imported from this machine",
         ),
         ("new,,,,5\nb\u043eb,,,,5\n", "line 3, username"),  # a Cyrillic letter
+        ("newl,,,,5\nnewI,,,,5\n", "line 3, username 'newI': looks like a name in an earlier row"),
         ("new,,,,5\nnew2,Wizard,,,5\n", "line 3, roles 'Wizard'"),
         ("new,,13800138000,,5\nnew2,,13800138000,,5\n", "line 3, phone '13800138000': already belongs to new"),
     ],

@@ -10,7 +10,7 @@ from typing import Any, Literal, Unpack
 from qaexchange import admin as o
 from qaexchange import models as m
 from qaexchange.bodies import contests as c
-from qaexchange.bodies.admin import corrections, tables
+from qaexchange.bodies.admin import corrections, imports, tables
 from qaexchange.bodies.admin.generator import GeneratorStatus
 from qaexchange.bodies.admin.live import LiveSnapshot, LiveStatus
 from qaexchange.bodies.admin.playback import Playback, RecordingFile
@@ -68,6 +68,18 @@ class AdminCalls:
         request_id: str | None = None,
     ) -> m.User:
         """Create a user with the given roles. A Trader needs no password, and then gets keys from `issue_key`."""
+
+    @post("/admin/import/check")
+    def check_import(self, rows: Sequence[imports.RowToCheck]) -> imports.CheckedRows:
+        """Find out which users, accounts and first deposits of up to 50 rows exist already."""
+
+    @write("POST", "/admin/import/users", part="rows", share=PASSWORD)
+    def import_users(self, rows: Sequence[imports.UserToImport]) -> list[imports.ImportedUser]:
+        """Create up to 50 users. Return the first rows, which are done; send the others again."""
+
+    @write("POST", "/admin/import/accounts", part="rows")
+    def import_accounts(self, rows: Sequence[imports.AccountToImport]) -> list[imports.ImportedAccount]:
+        """Open and fund up to 50 accounts. Return the first rows, which are done; send the others again."""
 
     @write("POST", "/admin/users/<user_id>/roles")
     def set_roles(self, user_id: str, roles: Sequence[o.Role]) -> m.Receipt:
@@ -641,6 +653,10 @@ class AdminCalls:
         group: str | None = None,
     ) -> c.Entrant:
         """Enter a user in a contest. With a `password`, create the user first. `group` is their class or team."""
+
+    @write("POST", "/admin/contests/<contest_id>/import-entrants", part="rows", share=PASSWORD)
+    def import_entrants(self, contest_id: str, rows: Sequence[imports.EntrantToImport]) -> list[c.Entrant]:
+        """Enter up to 50 users in a contest. Return the first rows, which are done; send the others again."""
 
     @write("DELETE", "/admin/contests/<contest_id>/entrants/<user_id>")
     def remove_entrant(self, contest_id: str, user_id: str) -> m.Receipt:

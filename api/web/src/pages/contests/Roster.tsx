@@ -1,6 +1,6 @@
 /** Entering a roster: paste or choose it, check how it was read, and create the users and accounts. */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { Contest, Roster as Read, RosterRow } from '../../core/api'
+import type { Contest, Entrant, Roster as Read, RosterRow } from '../../core/api'
 import { holdButton } from '../../core/intention'
 import { call, newId } from '../../core/session'
 import { base64, describe } from '../../core/tables'
@@ -12,6 +12,7 @@ import { addSlip, correctSlip, makeSlips, slipPassword } from './Slips'
 type Source = { text: string } | { file: string }
 
 const TYPING_MS = 300
+const ROWS_PER_REQUEST = 50
 const PROBLEMS_SHOWN = 10
 const ENCODING_NAMES: Record<string, string> = { gb18030: 'GBK', cp1252: 'Windows-1252' }
 
@@ -42,27 +43,38 @@ export function Roster({ contest, entered }: { contest: Contest; entered: () => 
   const read = found?.source === source ? found.read : undefined
   const rows = read?.rows ?? []
   const existing = rows.filter((row) => row.status === 'existing').length
-  const enterOne = async ({ username, name, student_number, group, status }: RosterRow) => {
+  const attemptOf = (username: string) => {
     if (!attempts.current.has(username))
       attempts.current.set(username, { password: slipPassword(), request_id: newId() })
-    const { password, request_id } = attempts.current.get(username)!
-    await call('POST', `${path}/entrants`, {
-      username,
-      name,
-      student_number,
-      request_id,
-      ...(group && { group }),
-      ...(status === 'new' && { password }),
+    return attempts.current.get(username)!
+  }
+  /** Send some rows, and return how many of them are done. The exchange stops early if the passwords take long. */
+  const enterSome = async (batch: RosterRow[]) => {
+    const people = batch.map(({ username, name, student_number, group, status }) => {
+      const { password, request_id } = attemptOf(username)
+      return {
+        username,
+        name,
+        student_number,
+        request_id,
+        ...(group && { group }),
+        ...(status === 'new' && { password }),
+      }
     })
-    if (status === 'new') addSlip({ contest_id: contest.contest_id, name, student_number, username, password })
-    else correctSlip(username, name, student_number)
+    const response = await call<{ rows: Entrant[] }>('POST', `${path}/import-entrants`, { rows: people })
+    for (const { username, name, student_number, password } of people.slice(0, response.rows.length)) {
+      if (password) addSlip({ contest_id: contest.contest_id, name, student_number, username, password })
+      else correctSlip(username, name, student_number)
+    }
+    return response.rows.length
   }
   const enterAll = async () => {
     let at = done ?? 0
     try {
-      for (setError(''); at < rows.length; at++) {
+      setError('')
+      while (at < rows.length) {
         setDone(at)
-        await enterOne(rows[at]!)
+        at += await enterSome(rows.slice(at, at + ROWS_PER_REQUEST))
       }
       setSource({ text: '' })
     } catch (failure) {
