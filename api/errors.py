@@ -166,7 +166,9 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 # Other codes from 7000 on concern the node or the caller.
-_MALFORMED: Final = frozenset(one.code for one in (COMMAND_TOO_LARGE, BAD_REQUEST, BODY_TOO_LARGE, RECORD_NOT_FOUND))
+_MALFORMED: Final = frozenset(
+    error.code for error in (COMMAND_TOO_LARGE, BAD_REQUEST, BODY_TOO_LARGE, RECORD_NOT_FOUND)
+)
 _NOT_DECISIONS: Final = frozenset((rejects.REQUEST_ID_REUSED.code, rejects.RIGHTS_ENDED.code))
 
 

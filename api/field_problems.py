@@ -36,7 +36,7 @@ def problem_details(message: str) -> dict[str, str]:
         field = f"{place[1]}.{missing[1]}" if place else missing[1]
         return {"field": field, "problem": "is required", "problem_zh": "不能为空"}
     for pattern, english, chinese in _PROBLEMS:
-        if place and (found := re.match(pattern, message)):
-            values = found.groups()
+        if place and (match := re.match(pattern, message)):
+            values = match.groups()
             return {"field": place[1], "problem": english.format(*values), "problem_zh": chinese.format(*values)}
     return {}

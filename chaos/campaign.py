@@ -111,10 +111,10 @@ def _print_unhealed(console: Console, advice: str) -> None:
     _print(console, "[bold red]A FAULT WAS NOT HEALED[/]", f": {advice}")
 
 
-def _print_failover_times(made: Report, console: Console) -> None:
-    if made.silences:
+def _print_failover_times(summary: Report, console: Console) -> None:
+    if summary.silences:
         _print(console, "failover time, of the faults that hit a healthy cluster's leader and overlapped no other:")
-    for kind in made.silences:
+    for kind in summary.silences:
         _print(console, "", f"  {kind.name}: {kind.summary()}")
 
 

@@ -246,12 +246,12 @@ class Core:
         unapplied = range(self.applied_index + 1, self._journal.last_index + 1)
         if len(unapplied) > _REPLAY_ENTRIES and not self._applied_own_term():
             raise NotLeader(None, self.raft.term)
-        found = self.batch.queued_with(part)
+        commands = self.batch.queued_with(part)
         for index in unapplied:
             data = self._journal.at(index)[0]
             if part in data and entry.is_commands(data):
-                found += [command for command in entry.decode(data)[1] if part in command]
-        return found
+                commands += [command for command in entry.decode(data)[1] if part in command]
+        return commands
 
     def can_search_waiting(self) -> bool:
         """Return True if `waiting_commands` is cheap, and no other node has a command that can still be executed."""

@@ -17,9 +17,9 @@ sqlite3.register_adapter(Decimal, str)  # a float would round money
 def store(db: sqlite3.Connection, change: dict) -> None:
     table = change.pop("table")
     db.execute(f'CREATE TABLE IF NOT EXISTS "{table}" (log_index, seq, PRIMARY KEY (log_index, seq))')
-    known = {name for (name,) in db.execute("SELECT name FROM pragma_table_info(?)", [table])}
+    columns = {name for (name,) in db.execute("SELECT name FROM pragma_table_info(?)", [table])}
     for name in change:
-        if name not in known:  # a later release may add columns
+        if name not in columns:  # a later release may add columns
             db.execute(f'ALTER TABLE "{table}" ADD COLUMN "{name}"')
     names = ", ".join(f'"{name}"' for name in change)
     db.execute(f'INSERT INTO "{table}" ({names}) VALUES ({", ".join("?" * len(change))})', list(change.values()))  # noqa: S608

@@ -77,14 +77,14 @@ def from_stored(stored: Iterable[Stored]) -> list[Change]:
     by_table: defaultdict[int, list[bytes]] = defaultdict(list)
     for key, value in stored:
         by_table[key[0]].append(value)
-    found: list[Change] = []
+    changes: list[Change] = []
     for number, values in by_table.items():
         table = BY_NUMBER[number]
         try:
-            found += _from_values(table, values)
+            changes += _from_values(table, values)
         except MALFORMED as error:
             raise table.unreadable(error) from error
-    return found
+    return changes
 
 
 def _from_values(table: Table, values: Sequence[bytes]) -> list[Change]:
@@ -96,16 +96,16 @@ def _from_values(table: Table, values: Sequence[bytes]) -> list[Change]:
         else:
             rows += table.decode(value)
     rows += table.complete([row for block in blocks for row in block.whole_rows])
-    found = from_columns(table, list(zip(*rows, strict=True))) if rows else []
+    changes = from_columns(table, list(zip(*rows, strict=True))) if rows else []
     if blocks:
-        found += from_columns(table, table.columns_of(blocks))
-    return found
+        changes += from_columns(table, table.columns_of(blocks))
+    return changes
 
 
 def from_columns(table: Table, columns: Sequence[Sequence[Any]]) -> list[Change]:
     """Build changes from the stored values of each column. A code may be given by its number or its name."""
-    shown = [convert(values) for convert, values in zip(_CONVERTERS[table], columns, strict=True)]
-    return list(map(_STRUCTS[table], *shown))
+    converted = [convert(values) for convert, values in zip(_CONVERTERS[table], columns, strict=True)]
+    return list(map(_STRUCTS[table], *converted))
 
 
 class _CodeNames(dict[Any, str | None]):

@@ -87,7 +87,7 @@ class Layout:
             columns[name] = [value or None for value in columns[name]]
         if self.has_orders:
             instruments = [name for block in blocks for name in block.instruments]
-            columns["instrument_id"] = [instruments[seen - 1] for seen in accumulate(columns[NEW_INSTRUMENT])]
+            columns["instrument_id"] = [instruments[number - 1] for number in accumulate(columns[NEW_INSTRUMENT])]
             columns["client_order_id"] = [name for block in blocks for name in block.client_order_ids]
         shared = [(block.trading_day, block.log_index, block.timestamp, block.name) for block in blocks]
         by_column = zip(*chain.from_iterable(map(repeat, shared, counts)), strict=True)

@@ -126,8 +126,12 @@ def _order(context: ApiContext, principal: Principal, request: rq.QueryOrder) ->
 
 
 def _recent_page(context: ApiContext, principal: Principal, request: rq.QueryOrders | rq.QueryTrades) -> Any:
-    wanted = _list(HistoryReader(context), principal, request)
-    return None if wanted.needs_history() else wanted.in_memory(wanted.asked).of_account(wanted.accounts[0])
+    whole_list = _list(HistoryReader(context), principal, request)
+    return (
+        None
+        if whole_list.needs_history()
+        else whole_list.in_memory(whole_list.asked).of_account(whole_list.accounts[0])
+    )
 
 
 def _list(reader: HistoryReader, principal: Principal, request: rq.QueryOrders | rq.QueryTrades) -> WholeList:

@@ -348,9 +348,9 @@ def set_calendar(machine: Machine, principal: Principal, body: schemas.SetCalend
     def phases(given: list[schemas.PhaseTimes]) -> list[tuple[int, int, int]]:
         return [(times.start, times.end, int(Phase[times.phase.upper()])) for times in given]
 
-    known = machine.calendars.get(body.calendar_id)
-    night = [] if known is None else list(known.night)
-    holidays = [] if known is None else sorted(known.holidays)
+    existing = machine.calendars.get(body.calendar_id)
+    night = [] if existing is None else list(existing.night)
+    holidays = [] if existing is None else sorted(existing.holidays)
     if body.night is not None:
         night = phases(body.night)
     if body.holidays is not None:

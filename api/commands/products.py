@@ -29,9 +29,9 @@ def modify_product(
 ) -> commands.ModifyProduct:
     """Build the command that changes the product of `month`. Raises Malformed, naming the invalid term."""
     given = given_terms(body)
-    named = [term for name in body.reset for term in term_names(name)]
-    other_parts = [OTHER_PART[term] for term in named if term in OTHER_PART]
-    reset = list(dict.fromkeys(named + other_parts))
+    named_terms = [term for name in body.reset for term in term_names(name)]
+    other_parts = [OTHER_PART[term] for term in named_terms if term in OTHER_PART]
+    reset = list(dict.fromkeys(named_terms + other_parts))
     sessions = given.pop("sessions", "")
     try:
         if sessions == BY_PRODUCT:

@@ -18,16 +18,16 @@ def about_earlier_adjustment(machine: Machine, command: Payment, log_index: int)
         return ""
     remark = Message("remark_adjustment_of", index=command.corrects_index, reason="")
     prefix = english(machine.rules.words.record(remark))
-    found = [
+    adjustments = [
         flow
         for flow in newest_first(machine.accounts[command.account_id])
         if flow.index <= log_index and english(flow.moved.remark).startswith(prefix)
     ]
-    if found and found[0].index == log_index:  # the adjustment itself, which a preview has not made
-        del found[0]
-    if not found:
+    if adjustments and adjustments[0].index == log_index:  # the adjustment itself, which a preview has not made
+        del adjustments[0]
+    if not adjustments:
         return ""
     return (
-        f"{command.account_id} was already adjusted by {money(signed_amount(found[0].moved))} yuan for log entry "
-        f"{command.corrects_index}, at log index {found[0].index}"
+        f"{command.account_id} was already adjusted by {money(signed_amount(adjustments[0].moved))} yuan for log entry "
+        f"{command.corrects_index}, at log index {adjustments[0].index}"
     )

@@ -43,7 +43,7 @@ class AttemptLimiter:
         counted.
         """
         now_s = self._now_s()
-        times = [at for at in self._asked.get(key, []) if now_s - at < period.seconds]
+        times = [attempt_s for attempt_s in self._asked.get(key, []) if now_s - attempt_s < period.seconds]
         self._asked[key] = times
         if len(times) >= most:
             wait_s = period.seconds - (now_s - times[-most])

@@ -21,7 +21,7 @@ def removal_problem(
     own = members[leaving]
     if new_disk and (own is None or not own.applied_index):
         return ""  # its rows are gone already
-    reasons = {name: _lacks(one, leaving, leader) for name, one in members.items() if name != leaving}
+    reasons = {name: _lacks(member, leaving, leader) for name, member in members.items() if name != leaving}
     if not all(reasons.values()):
         return ""
     advice = (

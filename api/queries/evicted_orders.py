@@ -37,13 +37,13 @@ class OrderList(WholeList):
         self,
         reader: HistoryReader,
         accounts: Sequence[Account],
-        asked: pagination.PageRequest,
+        request: pagination.PageRequest,
         *,
         alive: bool | None = None,
         instrument_id: str = "",
     ) -> None:
         """Raises Refused (404) for an unknown instrument."""
-        super().__init__(reader, accounts, asked)
+        super().__init__(reader, accounts, request)
         self._alive = alive
         self._instrument_id = ""
         if instrument_id:
@@ -60,45 +60,45 @@ class OrderList(WholeList):
 
     async def read_count(self) -> StoredPage:
         boundary_ns = self.boundary_ns(self.context.machine.time_ns)
-        kept = await self._kept_before(boundary_ns)
-        listed = [order for order in kept if self._passes_filters(order)]
-        return await self._read_merged(self.asked, 0, 1, kept, listed)
+        resident = await self._kept_before(boundary_ns)
+        matching = [order for order in resident if self._passes_filters(order)]
+        return await self._read_merged(self.asked, 0, 1, resident, matching)
 
     async def read_older(self, part: Range, skip: int, limit: int) -> StoredPage:
-        kept = await self._kept_before(part.end_ns + 1)
-        shown = (order for order in kept if self._alive is None or not order.alive)
-        listed = {order.order_id: order for order in shown if self._passes_filters(order)}
-        stored = await self._read_merged(part, skip, limit, kept, [*listed.values()])
+        resident = await self._kept_before(part.end_ns + 1)
+        candidates = (order for order in resident if self._alive is None or not order.alive)
+        matching = {order.order_id: order for order in candidates if self._passes_filters(order)}
+        stored = await self._read_merged(part, skip, limit, resident, [*matching.values()])
         bodies: list[Any] = []
         for row in stored.rows:
-            order = listed.get(row["order_id"])
+            order = matching.get(row["order_id"])
             bodies.append(history_lists.order_body(self.context, row) if order is None else render.order_body(order))
         return stored._replace(rows=bodies)
 
     async def _kept_before(self, time_ns: int) -> list[Order]:
         """Return the orders in memory that were placed before a time."""
-        kept: list[Order] = []
+        resident: list[Order] = []
         for account in self.accounts:
-            if kept:
+            if resident:
                 await trio.lowlevel.checkpoint()
             older = [*takewhile(lambda order: order.insert_ns < time_ns, account.orders.values())]
             request_cost.count_scanned(len(older))
-            kept += older
-        return kept
+            resident += older
+        return resident
 
     async def _read_merged(
-        self, part: Range, skip: int, limit: int, kept: list[Order], listed: list[Order]
+        self, part: Range, skip: int, limit: int, resident: list[Order], matching: list[Order]
     ) -> StoredPage:
-        """Read a page from the history, in which `listed` takes the place of the history's rows for `kept`."""
+        """Read a page from the history, in which `matching` takes the place of the history's rows for `resident`."""
         matches = [match("instrument_id", self._instrument_id)] if self._instrument_id else []
-        if kept:
-            matches.append(match("order_id", *(order.order_id for order in kept), negated=True))
+        if resident:
+            matches.append(match("order_id", *(order.order_id for order in resident), negated=True))
         request = {
             "matches": matches,
             "time": (part.start_ns, part.end_ns),
             "skip": skip,
             "limit": limit,
-            "extra_orders": [order.order_id for order in listed],
+            "extra_orders": [order.order_id for order in matching],
         }
         return await _read(self.reader, self.accounts, request)
 

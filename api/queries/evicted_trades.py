@@ -27,8 +27,8 @@ class TradeList(WholeList):
     key_column = "log_index"
 
     def boundary_ns(self, now_ns: int) -> int:
-        kept = (self.context.tape.fills(account.account_id) for account in self.accounts)
-        full = (fills for fills in kept if 0 < len(fills) == fills.length_max)
+        fills_by_account = (self.context.tape.fills(account.account_id) for account in self.accounts)
+        full = (fills for fills in fills_by_account if 0 < len(fills) == fills.length_max)
         return max((next(iter(fills)).time_ns + 1 for fills in full), default=0)
 
     def in_memory(self, part: Range) -> pagination.Listing[Any]:
@@ -70,7 +70,7 @@ async def of_today(context: ApiContext, account: Account, began_ns: int, most: i
     if boundary_ns - 1 <= began_ns:
         return [], False
     at_boundary = takewhile(lambda fill: fill.time_ns < boundary_ns, context.tape.fills(account.account_id))
-    kept = {(fill.trade.instrument_id, fill.trade.trade_id) for fill in at_boundary}
+    resident_trades = {(fill.trade.instrument_id, fill.trade.trade_id) for fill in at_boundary}
     busted = set(busted_today(machine))
     limit = min(ROWS_PER_QUERY, context.history.queries.limits.rows_max)
     request: dict[str, Any] = {
@@ -83,7 +83,7 @@ async def of_today(context: ApiContext, account: Account, began_ns: int, most: i
     fills: list[Fill] = []
     while len(fills) <= most:
         stored = await HistoryReader(context).page(request, {"fills": [account.account_id]})
-        rows = [row for row in stored.rows if (row["instrument_id"], row["trade_id"]) not in kept]
+        rows = [row for row in stored.rows if (row["instrument_id"], row["trade_id"]) not in resident_trades]
         fills += await render_in_chunks(rows, lambda row: fill_of(machine, row, busted))
         if len(stored.rows) < limit:
             break
@@ -98,10 +98,10 @@ def fill_of(machine: Machine, row: Row, busted: set[str]) -> Fill:
     order_id = row["order_id"] or trade_id  # an expiry has no order
     fee_units = int(row["fee"] * MONEY_SCALE)
     profit_units = int(row["close_profit"] * MONEY_SCALE)
-    own = row["account_id"], order_id, int(Offset[row["offset"]]), 0, fee_units, profit_units
+    own_side = row["account_id"], order_id, int(Offset[row["offset"]]), 0, fee_units, profit_units
     other = "", 0, 0, 0, 0, 0
     direction = 1 if row["direction"] == "BUY" else -1
-    buy, sell = (own, other) if direction > 0 else (other, own)
+    buy, sell = (own_side, other) if direction > 0 else (other, own_side)
     taker_direction = direction if row["role"] == "TAKER" else -direction
     trade = TradeExecuted(trade_id, instrument_id, price_ticks, row["volume"], taker_direction, *buy, *sell)
     return Fill(trade, row["timestamp"], row["log_index"], busted=trade_key(instrument_id, trade_id) in busted)

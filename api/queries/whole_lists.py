@@ -100,11 +100,11 @@ class WholeList(ABC):
     time_field: str  # of a row in the response
     key_column: str  # of a row in the history; newer rows have higher keys
 
-    def __init__(self, reader: HistoryReader, accounts: Sequence[Account], asked: pagination.PageRequest) -> None:
+    def __init__(self, reader: HistoryReader, accounts: Sequence[Account], request: pagination.PageRequest) -> None:
         self.reader = reader
         self.context = reader.context
         self.accounts = accounts
-        self.asked = Range(asked.page, asked.page_size, asked.start_ns, asked.end_ns)
+        self.asked = Range(request.page, request.page_size, request.start_ns, request.end_ns)
 
     def needs_history(self) -> bool:
         return self.asked.start_ns < self.boundary_ns(self.context.machine.time_ns)
@@ -114,15 +114,15 @@ class WholeList(ABC):
         if not self.needs_history():
             return await self.in_memory(self.asked).of_accounts(self.accounts)
         total = await self.total()
-        listed = await self.in_memory(self.asked).of_accounts(self.accounts)
+        memory_page = await self.in_memory(self.asked).of_accounts(self.accounts)
         boundary_ns = self.boundary_ns(self.context.machine.time_ns)
         if total is None:
             return await self._continued(boundary_ns)
-        if total <= listed["total"]:  # it is lower if the history is pruned further than memory
-            return listed
-        shown = listed[self.name]
-        if len(shown) == self.asked.page_size and getattr(shown[-1], self.time_field) >= boundary_ns:
-            return listed | {"total": total}
+        if total <= memory_page["total"]:  # it is lower if the history is pruned further than memory
+            return memory_page
+        rows = memory_page[self.name]
+        if len(rows) == self.asked.page_size and getattr(rows[-1], self.time_field) >= boundary_ns:
+            return memory_page | {"total": total}
         return await self._continued(boundary_ns)
 
     async def total(self) -> int | None:
@@ -153,17 +153,19 @@ class WholeList(ABC):
 
     async def _continued(self, boundary_ns: int) -> dict[str, Any]:
         """Return the page from the rows since the boundary, and fill it with older ones."""
-        asked = self.asked
-        recent = replace(asked, start_ns=max(asked.start_ns, boundary_ns))
-        listed = await self.in_memory(recent).of_accounts(self.accounts)
-        skip = max(0, (asked.page - 1) * asked.page_size - listed["total"])
-        room = asked.page_size - len(listed[self.name])
-        older = await self.read_older(replace(asked, end_ns=min(asked.end_ns, boundary_ns - 1)), skip, max(room, 1))
-        listed[self.name] += older.rows[:room]
-        listed["total"] += older.total
+        page_range = self.asked
+        recent = replace(page_range, start_ns=max(page_range.start_ns, boundary_ns))
+        page = await self.in_memory(recent).of_accounts(self.accounts)
+        skip = max(0, (page_range.page - 1) * page_range.page_size - page["total"])
+        room = page_range.page_size - len(page[self.name])
+        older = await self.read_older(
+            replace(page_range, end_ns=min(page_range.end_ns, boundary_ns - 1)), skip, max(room, 1)
+        )
+        page[self.name] += older.rows[:room]
+        page["total"] += older.total
         if older.gaps:
-            listed["gaps"] = older.gaps
-        return listed
+            page["gaps"] = older.gaps
+        return page
 
     @abstractmethod
     def boundary_ns(self, now_ns: int) -> int:

@@ -112,12 +112,12 @@ def standings(
     Each row holds an entrant's standing and their equity at the previous settlement. Return what an organiser sees, by
     user id, best first.
     """
-    found: dict[str, bodies.Standing] = {}
+    by_user: dict[str, bodies.Standing] = {}
     tags = _tags([standing for standing, _ in rows])
     for at, rank in _ranks([contest.points(one.score) if _is_ranked(one) else None for one, _ in rows]):
         standing, before_units = rows[at]
         score = standing.score
-        found[standing.user_id] = bodies.Standing(
+        by_user[standing.user_id] = bodies.Standing(
             rank=rank,
             name=standing.name,
             student_number=standing.student_number,
@@ -137,7 +137,7 @@ def standings(
             reason=standing.disqualified or None,
             adjustment=_money(standing.adjusted_units),
         )
-    return found
+    return by_user
 
 
 def visible_standings(

@@ -39,17 +39,19 @@ def _trade(fill: Row) -> dict[str, Any]:
     }
 
 
-def _positions(held: Sequence[HeldLot], settled: AccountSettled) -> Iterator[dict[str, Any]]:
-    margins = charged_margins([(one.instrument, one.direction, one.margin) for one in held], settled)
+def _positions(held_lots: Sequence[HeldLot], settled: AccountSettled) -> Iterator[dict[str, Any]]:
+    margins = charged_margins(
+        [(held_lot.instrument, held_lot.direction, held_lot.margin) for held_lot in held_lots], settled
+    )
     sides: dict[tuple[str, int], list[HeldLot]] = defaultdict(list)
-    for one in held:
-        sides[one.instrument.instrument_id, one.direction].append(one)
+    for held_lot in held_lots:
+        sides[held_lot.instrument.instrument_id, held_lot.direction].append(held_lot)
     for (instrument_id, direction), lots in sides.items():
         yield {
             "instrument_id": instrument_id,
             "side": "LONG" if direction > 0 else "SHORT",
-            "volume": sum(one.lot.volume for one in lots),
+            "volume": sum(held_lot.lot.volume for held_lot in lots),
             "settlement_price": render.money(lots[0].price),
-            "position_profit": render.money(sum(one.profit for one in lots)),
+            "position_profit": render.money(sum(held_lot.profit for held_lot in lots)),
             "margin": render.money(margins[instrument_id, direction]),
         }

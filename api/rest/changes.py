@@ -48,50 +48,50 @@ async def changes(call: Call) -> Result:
 
     A cursor that cannot be continued gets `CHANGES_PRUNED`, `CHANGES_MISSING` or `CURSOR_DIVERGED`.
     """
-    asked: ChangesQuery = call.query
-    select = partial(_selection, call, _tables(asked.tables))
+    query: ChangesQuery = call.query
+    select = partial(_selection, call, _tables(query.tables))
     select()
     try:
-        found = await _read(call, select)
+        page = await _read(call, select)
     except QueryRefused as refused:
         raise history_pages.error_of(call.context, refused, fixed=True) from None
     except CursorDiverged:
-        raise _diverged(asked.after) from None
+        raise _diverged(query.after) from None
     except ChangesPruned as pruned:
         raise _pruned(pruned) from None
     except ChangesMissing as missing:
         raise _missing(call, missing) from None
-    request_cost.count(found.row_count)
+    request_cost.count(page.row_count)
     pieces = []
-    for piece in found.pieces:
-        if asked.big_integers == "text":
+    for piece in page.pieces:
+        if query.big_integers == "text":
             await trio.lowlevel.checkpoint()
-        pieces.append(big_integers.rewritten(piece) if asked.big_integers == "text" else piece)
+        pieces.append(big_integers.rewritten(piece) if query.big_integers == "text" else piece)
     rows = msgspec.Raw(b"[%b]" % b",".join(pieces))
     return Result(
-        {"changes": rows, "cursor": _format_cursor(call.context.machine, found.last), "has_more": found.has_more}
+        {"changes": rows, "cursor": _format_cursor(call.context.machine, page.last), "has_more": page.has_more}
     )
 
 
 async def _read(call: Call, select: partial[Selection]) -> Changes:
-    asked: ChangesQuery = call.query
+    parameters: ChangesQuery = call.query
     context = call.context
     principal = call.principal
     is_administrator = principal.may(request_cost.EXEMPT_PERMISSION)
     query = ChangeQuery(
         Requester(principal.user_id, routine=True, administrator=is_administrator),
-        asked.limit,
-        asked.wait_ms / 1000,
-        skips_pruned=asked.allow_gaps,
-        skips_missing=asked.allow_gaps and not context.monitoring.health.is_fetching_history(),
+        parameters.limit,
+        parameters.wait_ms / 1000,
+        skips_pruned=parameters.allow_gaps,
+        skips_missing=parameters.allow_gaps and not context.monitoring.health.is_fetching_history(),
     )
-    if asked.after == NOW:
+    if parameters.after == NOW:
         return Changes([], 0, await context.history.changes.newest(query), has_more=False)
-    after = _parse_cursor(context.machine, asked.after)
-    if asked.level == "stale" and after[0] > context.machine.index:
+    after = _parse_cursor(context.machine, parameters.after)
+    if parameters.level == "stale" and after[0] > context.machine.index:
         raise unavailable(f"this node has not applied log entry {after[0]} yet; ask the leader")
     waiting = context.history.waiting_consumers
-    with waiting.enter(principal.user_id, administrator=is_administrator) if asked.wait_ms else nullcontext():
+    with waiting.enter(principal.user_id, administrator=is_administrator) if parameters.wait_ms else nullcontext():
         return await while_connected(partial(context.history.changes.read, after, query, select))
 
 
@@ -133,12 +133,12 @@ def _parse_cursor(machine: Machine, cursor: str) -> Cursor:
     """Parse a cursor. Raises Malformed or CursorDiverged."""
     if not cursor:
         return START
-    found = _CURSOR.fullmatch(cursor)
-    if found is None:
+    match = _CURSOR.fullmatch(cursor)
+    if match is None:
         raise Malformed(f"after: {cursor!r} is not a cursor; give the `cursor` of your last page, `now`, or nothing")
-    if found[3] not in (None, identity_of(machine)):
+    if match[3] not in (None, identity_of(machine)):
         raise CursorDiverged
-    return int(found[1]), int(found[2])
+    return int(match[1]), int(match[2])
 
 
 def _diverged(cursor: str) -> ApiError:

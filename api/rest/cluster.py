@@ -379,7 +379,7 @@ async def _check_history_stays(context: ApiContext, leaving: str, *, new_disk: b
     problem = ""
     for attempt in range(HISTORY_CHECKS):
         await trio.sleep(attempt * HISTORY_CHECK_S)  # followers apply entries a moment after the leader
-        members = {one.name: one.history for one in await context.monitoring.ask_members()}
+        members = {member.name: member.history for member in await context.monitoring.ask_members()}
         members[context.node] = now = _own_history(context)
         if now.membership_version != leader.membership_version:
             raise ChangeRefused("the membership has just changed; check `qaexchange node list` and try again")

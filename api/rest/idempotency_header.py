@@ -140,11 +140,11 @@ def check_batch(key: str, account: Account, commands: Sequence[Command]) -> None
         return
     for command in commands:
         if isinstance(command, PlaceOrder):
-            store, own = account.client_orders, command.client_order_id
+            store, command_key = account.client_orders, command.client_order_id
         else:
             assert isinstance(command, CancelOrder)
-            store, own = account.requests, command.request_id
-        first = store.get(own) if own.startswith(key) else None
+            store, command_key = account.requests, command.request_id
+        first = store.get(command_key) if command_key.startswith(key) else None
         if first is not None and first.fingerprint != crc32(encode_command(command)):
             raise reused()
 

@@ -57,7 +57,7 @@ class KeySearch:
         if error.code == rejects.REQUEST_ID_REUSED.code:
             return replace(error, outcome="unknown")
         results = {key: self._stored.results(key) for key in keys}
-        codes = {first.code for found in results.values() for first in found}
+        codes = {first.code for stored in results.values() for first in stored}
         if error.code in codes:  # the exchange's answer to this key
             return error
         if 0 in codes:
@@ -79,12 +79,12 @@ class KeySearch:
             part = self._account_id if self._account_id in user.accounts else ""
         if not replica.can_search_waiting():
             return None
-        found = replica.waiting_commands(part.encode())
-        if len(found) > DECODED_MAX:
+        commands = replica.waiting_commands(part.encode())
+        if len(commands) > DECODED_MAX:
             return None
         return {
             getattr(command, self._field, "")
-            for command in map(decode_command, found)
+            for command in map(decode_command, commands)
             if requester(machine, command) is user or getattr(command, "by", "") == user.user_id
         }
 
@@ -131,8 +131,8 @@ def _read_keys_of_invalid(route: Route, request: HttpRequest) -> tuple[Any, list
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         body = _KeyFields()
     field = key_field_of(route)
-    if own := getattr(body, field) or request.arguments.get(field):
-        return body, [own]
+    if own_key := getattr(body, field) or request.arguments.get(field):
+        return body, [own_key]
     if not (request.idempotency_key and idempotency_header.takes_header(route)):
         return body, []
     key = idempotency_header.key_of_header(request.idempotency_key)

@@ -122,7 +122,7 @@ async def quotes(call: Call) -> Result:
         raise Malformed(f"instruments: {len(names)} are named; at most {CONTRACTS_MAX} are allowed", zh="合约过多")
     found = [queries_state.instrument(machine, name.strip()) for name in names]
     request_cost.count(request_cost.QUOTE * len(found))
-    await call.context.market.prepare_quotes(*(one.instrument_id for one in found))
+    await call.context.market.prepare_quotes(*(instrument.instrument_id for instrument in found))
 
     def body(one: Instrument) -> Quote:
         bids, asks = (book.level_bodies(book.levels(one, side, query.depth)) for side in (1, -1))

@@ -14,7 +14,7 @@ def detect(data: bytes) -> str:
     """Return the name of the codec for `data`. Binary data gets UTF-8, so the caller must check the text."""
     import chardet  # most commands read no table
 
-    found = chardet.detect(
+    encoding = chardet.detect(
         data,
         include_encodings=_CANDIDATES,
         no_match_encoding="gb18030",
@@ -22,7 +22,7 @@ def detect(data: bytes) -> str:
         max_bytes=len(data) + 1,
     )["encoding"]
     # Other characters may follow the start of a recording, so ASCII counts as UTF-8.
-    return "utf-8" if found in (None, "ascii") else codecs.lookup(found).name
+    return "utf-8" if encoding in (None, "ascii") else codecs.lookup(encoding).name
 
 
 def label(codec: str) -> str:

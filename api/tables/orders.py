@@ -116,7 +116,7 @@ class _RowReader:
         self._result = result
         self._volumes = NumberColumn(table, "volume")
         self._prices = NumberColumn(table, "price")
-        self._ids = _by_name(main_contracts) | _by_name({one: one for one in instruments})
+        self._ids = _by_name(main_contracts) | _by_name({name: name for name in instruments})
 
     def order(self, row: Row) -> TableOrder | None:
         def cell(name: str, parse: Callable[[str], T]) -> T | None:

@@ -137,14 +137,16 @@ async def measure_ours(folder: Path, options: argparse.Namespace) -> tuple[dict[
         with SyncClient([leader.api_url], timeout_s=60) as admin:
             token = admin.login(ADMIN_USERNAME, cluster.administrator_password or "").token
             admin.sql("SELECT * FROM funds")  # starts a query process, as on a node that has run for a while
-        found = {"delay": median(our_delays(wire, token))}
+        figures = {"delay": median(our_delays(wire, token))}
         pid = cluster.pid(leader.name)
-        turns = [await thread_cpu_us(wire, pid, options.seconds, one) for one in (None, token) * options.rounds]
-        found["alone"] = median(turns[::2])
-        found["followed"] = median(turns[1::2])
-        found["rate"], entries = our_catch_up(wire.port, token, options.rows)
-        found["client rate"] = client_catch_up(leader.api_url, token, options.rows)
-    return found, entries
+        turns = [
+            await thread_cpu_us(wire, pid, options.seconds, turn_token) for turn_token in (None, token) * options.rounds
+        ]
+        figures["alone"] = median(turns[::2])
+        figures["followed"] = median(turns[1::2])
+        figures["rate"], entries = our_catch_up(wire.port, token, options.rows)
+        figures["client rate"] = client_catch_up(leader.api_url, token, options.rows)
+    return figures, entries
 
 
 async def load_etcd(port: int, entries: Entries) -> None:
@@ -205,16 +207,23 @@ async def measure_etcd(folder: Path, entries: Entries) -> dict[str, float]:
 
 
 async def measure(folder: Path, options: argparse.Namespace) -> list[Figure]:
-    ours, entries = await measure_ours(folder / "cluster", options)
-    theirs = await measure_etcd(folder / "etcd", entries)
+    our_figures, entries = await measure_ours(folder / "cluster", options)
+    etcd_figures = await measure_etcd(folder / "etcd", entries)
     young_ms = await ageing.page_ms(folder / "young", ageing.PAGES + 1)
     old_ms = await ageing.page_ms(folder / "old", options.days)
     read = f"{sum(map(len, entries)):,} changes; aims: 100,000, and twice etcd"
     return [
-        Figure("catching up", ours["rate"], "rows/s", read, "etcd", theirs.get("rate")),
-        Figure("catching up again, with the Python client", ours["client rate"], "rows/s"),
-        Figure("a new fill, p50", ours["delay"] * 1_000, "ms", "aim: 50", "etcd", theirs.get("delay_ms")),
-        Figure("matching thread, with a consumer", ours["followed"], "µs/order", "aim: 1.05 ×", "none", ours["alone"]),
+        Figure("catching up", our_figures["rate"], "rows/s", read, "etcd", etcd_figures.get("rate")),
+        Figure("catching up again, with the Python client", our_figures["client rate"], "rows/s"),
+        Figure("a new fill, p50", our_figures["delay"] * 1_000, "ms", "aim: 50", "etcd", etcd_figures.get("delay_ms")),
+        Figure(
+            "matching thread, with a consumer",
+            our_figures["followed"],
+            "µs/order",
+            "aim: 1.05 ×",
+            "none",
+            our_figures["alone"],
+        ),
         Figure("a page on an old exchange", old_ms, "ms", f"{options.days} days", "a young one", young_ms),
     ]
 

@@ -36,7 +36,7 @@ _WHEN_TOLD: Final = f"read -r _; {_AT_ONCE}"
 def variables(config: ClusterConfig, name: str) -> dict[str, str]:
     """Return the environment variables that tell a command which node to hit."""
     node = config.node(name)
-    raft_ports = {address.port for one in config.nodes for address in (one.raft, one.raft_bind)}
+    raft_ports = {address.port for member in config.nodes for address in (member.raft, member.raft_bind)}
     return {
         "CHAOS_CLUSTER": config.id,
         "CHAOS_NODE": node.name,

@@ -72,7 +72,7 @@ class Injector:
         def record(phase: Phase, detail: str = "") -> None:
             history.write(Fault(history.now(), MECHANISM, node, phase, detail, fault.name, self._count, (node,)))
 
-        what = f"{fault.name} on {node}"
+        description = f"{fault.name} on {node}"
         commands = Commands(fault, variables(self._config, node), self._to)
         commands.prepare()
         try:
@@ -84,15 +84,15 @@ class Injector:
             problem = await commands.heal()
             if problem:
                 self.unhealed = (
-                    f"{what} may still be active. Its heal was tried {HEAL_ATTEMPTS} times, and {problem}. "
+                    f"{description} may still be active. Its heal was tried {HEAL_ATTEMPTS} times, and {problem}. "
                     f"Repair the cause, and run: sh {shlex.quote(str(commands.script))}"
                 )
             record("unhealed" if problem else "healed")
         if problem:
-            raise NotHealed(f"{what} was not healed")
-        await self._recover(what, traffic)
+            raise NotHealed(f"{description} was not healed")
+        await self._recover(description, traffic)
         if failure:
-            raise NotInjected(f"{what}: {failure}")
+            raise NotInjected(f"{description}: {failure}")
 
     def _target(self, fault: CommandFault, overview: Overview) -> str:
         assert overview.leader is not None

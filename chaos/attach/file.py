@@ -57,11 +57,11 @@ def _fault_file(path: Path, names: Sequence[str], text: str, tables: Mapping[str
         if key not in _TOP_KEYS:
             raise Wrong(f"unknown key {key!r}; use max_outage, max_recovery or pause_ms, and {_EXAMPLE}", key)
     check_ranges(tables, _RANGES)
-    listed = tables.get("faults")
-    if not (listed and isinstance(listed, list) and all(isinstance(one, dict) for one in listed)):
+    fault_tables = tables.get("faults")
+    if not (fault_tables and isinstance(fault_tables, list) and all(isinstance(table, dict) for table in fault_tables)):
         raise Wrong(f"there is no list of faults; {_EXAMPLE}", "faults")
     faults = []
-    for index, table in enumerate(listed):
+    for index, table in enumerate(fault_tables):
         try:
             faults.append(_fault({"name": f"fault {index + 1}", **table}, names))
         except Wrong as wrong:

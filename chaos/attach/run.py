@@ -82,10 +82,10 @@ async def _trade_through_faults(
     """If the faults end early but the cluster still commits, finish the load and collect the logs before raising."""
     failure = None
     try:
-        async with trading as here:
+        async with trading as running:
             try:
                 async with _cancelled_by_signals():
-                    await injector.run(here, seconds)
+                    await injector.run(running, seconds)
             except* NotHealed:
                 raise
             except* (NotInjected, Stuck) as group:
@@ -104,14 +104,14 @@ def _described(config: ClusterConfig, seconds: float, seed: int, file: FaultFile
     if seconds:
         words += ["--duration", f"{seconds:g}"]
     if file is None:
-        what = f"Clients trade for {seconds:g} seconds on a running cluster. Other tools may inject faults."
+        description = f"Clients trade for {seconds:g} seconds on a running cluster. Other tools may inject faults."
     else:
         words.insert(0, str(file.path))
-        what = f"The faults of {file.path.name}, in order: {', '.join(fault.name for fault in file.faults)}."
+        description = f"The faults of {file.path.name}, in order: {', '.join(fault.name for fault in file.faults)}."
     return Run(
         scenario=directory.ATTACHED,
         name=f"cluster {config.id}",
-        what=what,
+        what=description,
         seed=seed,
         command=shlex.join([*COMMAND, "attach", *words]),
         unused_checks=(),
@@ -141,8 +141,8 @@ async def _trading(
     async def fetch(history: History) -> None:
         if admin_token:
             fetching = fetch_logs(config, admin_token, first_index, to / directory.LOG)
-            for why in await trio.to_thread.run_sync(lambda: list(fetching)):
-                history.write(Unchecked(history.now(), why))
+            for reason in await trio.to_thread.run_sync(lambda: list(fetching)):
+                history.write(Unchecked(history.now(), reason))
         elif not all(config.node_dir(node.name).is_dir() for node in config.nodes):
             history.write(Unchecked(history.now(), "logs on other machines need an administrator; add --as admin"))
 
@@ -150,10 +150,12 @@ async def _trading(
     async with TrioClient(urls, timeout_s=60, ssl_context=client_tls.trust(config)) as admin:
         if admin_token:
             admin.use_token(admin_token)
-        async with traffic(config, urls, to, seed, size, note, Attached(admin if admin_token else None, fetch)) as here:
-            for why in _missing_clients(config, size):
-                here.history.write(Unchecked(here.history.now(), why))
-            yield here
+        async with traffic(
+            config, urls, to, seed, size, note, Attached(admin if admin_token else None, fetch)
+        ) as running:
+            for reason in _missing_clients(config, size):
+                running.history.write(Unchecked(running.history.now(), reason))
+            yield running
 
 
 def _missing_clients(config: ClusterConfig, size: Size) -> Iterator[str]:

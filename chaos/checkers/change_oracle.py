@@ -34,21 +34,21 @@ class ChangeOracle:
         self, index: int, time_ns: int, sent: Sequence[commands.Command], results: Sequence[Sequence[events.Event]]
     ) -> list[Change]:
         """Return the changes of one entry, in order."""
-        found: list[Change] = []
+        changes: list[Change] = []
         for command, happened in zip(sent, results, strict=True):
             if isinstance(command, commands.PlaceOrder) and isinstance(happened[0], events.CommandRejected):
                 account_id = command.account_id[:64]
-                found.append(
+                changes.append(
                     {"table": "orders", "account_id": account_id, "event": "REJECTED", "code": happened[0].code}
                 )
             request_id = command.request_id if isinstance(command, _PAYMENTS) and self._level >= FIRST_LEVEL else ""
             for event in happened:
-                found += self._of_trading(event)
-                found += _of_money(event, request_id)
-                found += self._of_registry(event)
+                changes += self._of_trading(event)
+                changes += _of_money(event, request_id)
+                changes += self._of_registry(event)
                 if isinstance(event, events.FundsMoved):
                     request_id = ""
-        return [change | {"log_index": index, "timestamp": time_ns} for change in found]
+        return [change | {"log_index": index, "timestamp": time_ns} for change in changes]
 
     def _of_trading(self, event: events.Event) -> Iterator[Change]:
         match event:
@@ -73,26 +73,26 @@ class ChangeOracle:
                 yield {"table": "fills", "account_id": event.account_id, "source": "EXPIRY", "volume": event.volume}
 
     def _of_registry(self, event: events.Event) -> list[Change]:
-        found: list[Change] = []
+        changes: list[Change] = []
         match event:
             case events.RulesRaised():
                 self._level = event.level
                 if event.level == FIRST_LEVEL:
-                    found = [self._account(account_id, "EXISTING") for account_id in sorted(self._owners)]
+                    changes = [self._account(account_id, "EXISTING") for account_id in sorted(self._owners)]
             case events.AccountOpened() | events.AccountBound():
                 self._owners[event.account_id] = event.user_id
                 name = "OPENED" if isinstance(event, events.AccountOpened) else "TRANSFERRED"
-                found = [self._account(event.account_id, name)]
+                changes = [self._account(event.account_id, name)]
             case events.AccountFrozen():
-                found = [self._account(event.account_id, "FROZEN" if event.kind else "UNFROZEN")]
+                changes = [self._account(event.account_id, "FROZEN" if event.kind else "UNFROZEN")]
             case events.AccountClosed():
-                found = [self._account(event.account_id, "CLOSED")]
+                changes = [self._account(event.account_id, "CLOSED")]
                 del self._owners[event.account_id]
             case events.UserRegistered():
-                found = [{"table": "users", "user_id": event.user_id, "event": "CREATED", "username": event.username}]
+                changes = [{"table": "users", "user_id": event.user_id, "event": "CREATED", "username": event.username}]
             case events.UserStatusChanged():
-                found = [{"table": "users", "user_id": event.user_id, "event": _USER_EVENTS[event.status]}]
-        return found if self._level >= FIRST_LEVEL else []
+                changes = [{"table": "users", "user_id": event.user_id, "event": _USER_EVENTS[event.status]}]
+        return changes if self._level >= FIRST_LEVEL else []
 
     def _account(self, account_id: str, event: str) -> Change:
         return {"table": "accounts", "account_id": account_id, "user_id": self._owners[account_id], "event": event}
@@ -106,8 +106,13 @@ def _of_money(event: events.Event, request_id: str) -> Iterator[Change]:
         case events.OrderFeeCharged():
             yield {"table": "order_fees", "account_id": event.account_id, "fee": _money(event.fee_units)}
         case events.PositionSettled() | events.PositionExpired():
-            held = {"volume": event.volume, "expired": isinstance(event, events.PositionExpired)}
-            yield {"table": "positions", "account_id": event.account_id, "instrument_id": event.instrument_id, **held}
+            position = {"volume": event.volume, "expired": isinstance(event, events.PositionExpired)}
+            yield {
+                "table": "positions",
+                "account_id": event.account_id,
+                "instrument_id": event.instrument_id,
+                **position,
+            }
         case events.AccountSettled():
             figures = {"balance": _money(event.balance), "fee": _money(event.commission)}
             yield {"table": "statements", "account_id": event.account_id, "trading_day": event.trading_day, **figures}
@@ -119,12 +124,12 @@ def _of_money(event: events.Event, request_id: str) -> Iterator[Change]:
             yield {"table": "market_corrections", "instrument_id": event.instrument_id}
 
 
-def difference(found: Sequence[Mapping[str, Any]], expected: Sequence[Change]) -> str:
+def difference(copied: Sequence[Mapping[str, Any]], expected: Sequence[Change]) -> str:
     """Describe the first difference between a copy's changes and the expected ones, or return an empty string."""
-    for change, wanted in zip(found, expected, strict=False):
-        shown = {name: change.get(name) for name in wanted}
-        if shown != wanted:
-            return f"the copy has {shown} where the log has {wanted}"
-    if len(found) < len(expected):
-        return f"the copy lacks {expected[len(found)]}"
-    return f"the copy has {dict(found[len(expected)])} in excess" if len(found) > len(expected) else ""
+    for change, expected_change in zip(copied, expected, strict=False):
+        actual = {name: change.get(name) for name in expected_change}
+        if actual != expected_change:
+            return f"the copy has {actual} where the log has {expected_change}"
+    if len(copied) < len(expected):
+        return f"the copy lacks {expected[len(copied)]}"
+    return f"the copy has {dict(copied[len(expected)])} in excess" if len(copied) > len(expected) else ""

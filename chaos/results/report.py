@@ -235,8 +235,10 @@ class Report:
 
     @property
     def tested(self) -> list[Tested]:
-        is_attached = all(one.run.is_attached for one in self.runs)
-        return tested((one.verdict.tested for one in self.runs if one.verdict), is_attached=is_attached)
+        is_attached = all(run_report.run.is_attached for run_report in self.runs)
+        return tested(
+            (run_report.verdict.tested for run_report in self.runs if run_report.verdict), is_attached=is_attached
+        )
 
     @property
     def builds(self) -> list[str]:

@@ -47,9 +47,9 @@ def read(path: Path, interpret: Callable[[str, Mapping[str, Any]], T], example: 
 
 
 def check_ranges(table: Mapping[str, Any], ranges: Mapping[str, tuple[str, float, float]]) -> None:
-    for key, (what, least, most) in ranges.items():
-        if key in table and (type(table[key]) not in (int, float) or not least <= table[key] <= most):
-            raise Wrong(f"{key} = {table[key]!r}: use {what} from {least} to {most:,}", key)
+    for key, (description, minimum, maximum) in ranges.items():
+        if key in table and (type(table[key]) not in (int, float) or not minimum <= table[key] <= maximum):
+            raise Wrong(f"{key} = {table[key]!r}: use {description} from {minimum} to {maximum:,}", key)
 
 
 def line_of(text: str, place: tuple[str | int, ...]) -> int:

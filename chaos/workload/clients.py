@@ -306,8 +306,8 @@ class Workload:
         """Return a client of the administrator with the timeouts of the other test clients."""
         assert self._admin is not None and self._admin.token is not None
         rng = random.Random(f"{self._seed}/clerk of {name}")  # noqa: S311 (where to ask first, not a secret)
-        own = client(self._urls, self._admin.token, rng, self._timeout_s, self._trust, self._size.source)
-        return ClientRest(await self._open.enter_async_context(own))
+        admin_client = client(self._urls, self._admin.token, rng, self._timeout_s, self._trust, self._size.source)
+        return ClientRest(await self._open.enter_async_context(admin_client))
 
     async def _account(self, user: TrioClient, name: str, funds: Decimal) -> str:
         """Open and fund an account, recording the deposit for the checkers."""

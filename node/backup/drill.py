@@ -121,7 +121,7 @@ def _has_expired(
     if gap is None:
         return False
     first, last = gap
-    return all(one.first > first for one in segments) and any(one.entry >= last for one in backups)
+    return all(segment.first > first for segment in segments) and any(backup.entry >= last for backup in backups)
 
 
 class _Timer:

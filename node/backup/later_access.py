@@ -126,16 +126,16 @@ class _Replay:
             with self.reading(source.path.name):
                 self._apply(source.entries(self._index + 1, source.last), source.hashes)
         # A segment without an identity may belong to another exchange.
-        segments = [one for one in reversed(self._later.segments) if one.exchange]
+        segments = [segment for segment in reversed(self._later.segments) if segment.exchange]
         states = self._states()
         while True:
             while segments and segments[-1].last <= self._index:
                 segments.pop()
-            states = [one for one in states if one.last > self._index]
+            states = [state for state in states if state.last > self._index]
             continues = segments and segments[-1].first <= self._index + 1 and not self._skipped
             if states and not continues:
                 needed = segments[-1].first - 1 if segments else last
-                state = next((one for one in states if one.last >= needed), states[-1])
+                state = next((state for state in states if state.last >= needed), states[-1])
                 states.remove(state)
                 with self.reading(state.name):
                     self._continue_from(state.open())
@@ -166,9 +166,11 @@ class _Replay:
             self._download.unlink(missing_ok=True)
 
     def _states(self) -> list[_LaterState]:
-        states = [_LaterState(one.entry, one.name, partial(self.open_backup, one)) for one in self._later.backups]
+        states = [
+            _LaterState(backup.entry, backup.name, partial(self.open_backup, backup)) for backup in self._later.backups
+        ]
         states += [_LaterState(disk.last, str(disk.path), lambda disk=disk: disk) for disk in self._later.disks]
-        return sorted(states, key=lambda one: one.last)
+        return sorted(states, key=lambda state: state.last)
 
     def open_backup(self, backup: StoredBackup) -> Source:
         config = self._later.config

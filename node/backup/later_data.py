@@ -34,12 +34,12 @@ class LaterData:
     @property
     def last_stored(self) -> int:
         """The last entry in the store, which may lie beyond a gap."""
-        return max([0, *(one.entry for one in self.backups), *(one.last for one in self.segments)])
+        return max([0, *(backup.entry for backup in self.backups), *(segment.last for segment in self.segments)])
 
     @property
     def last_restorable(self) -> int:
         """The last entry that a restore from the scheduled backups can reach."""
-        return max((one.last_index for one in log_archive.windows(self.backups, self.segments)), default=0)
+        return max((window.last_index for window in log_archive.windows(self.backups, self.segments)), default=0)
 
 
 def find_later_data(source: Source, config: ClusterConfig) -> LaterData:
@@ -59,7 +59,7 @@ def find_later_data(source: Source, config: ClusterConfig) -> LaterData:
                 later.disks.append(disk)
         except (BackupError, OSError) as error:
             later.problems.append(f"a node's data cannot be read, and may have later entries: {error}")
-    later.problems += [one.unread for one in (source, *later.disks) if isinstance(one, NodeSource) and one.unread]
+    later.problems += [disk.unread for disk in (source, *later.disks) if isinstance(disk, NodeSource) and disk.unread]
     return later
 
 

@@ -91,8 +91,8 @@ class Revocations:
             losses.append(loss)
 
     def _limit_roles(self, user: User, later_roles: int) -> None:
-        held = self._roles.get(user.user_id, user.roles)
-        if (common := _common_roles(held, later_roles)) != held:
+        roles = self._roles.get(user.user_id, user.roles)
+        if (common := _common_roles(roles, later_roles)) != roles:
             self._roles[user.user_id] = common
 
     def _limit_status(self, user: User, later_status: int) -> None:
@@ -147,11 +147,11 @@ def _secret_of(user: User) -> str:
     return "" if user.factor is None else user.factor.sealed
 
 
-def _common_roles(held: int, later: int) -> int:
+def _common_roles(earlier: int, later: int) -> int:
     """Return the roles that grant only what both masks grant. An administrator has the rights of every role."""
-    if held & _ADMIN == later & _ADMIN:
-        return held & later
-    return later if held & _ADMIN else held
+    if earlier & _ADMIN == later & _ADMIN:
+        return earlier & later
+    return later if earlier & _ADMIN else earlier
 
 
 def ensure_administrator(machine: Machine, password_cost: int) -> tuple[str, str] | None:

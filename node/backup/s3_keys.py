@@ -97,11 +97,11 @@ def _read(path: Path) -> Keys:
     except ValueError as error:
         raise SecretsError(f"{path}: {error}") from None
     try:
-        found = msgspec.json.decode(text, type=_KeysFile)
+        content = msgspec.json.decode(text, type=_KeysFile)
     except msgspec.MsgspecError:  # its text can quote the file
         expected = "a JSON object with the strings access_key_id, secret_access_key and, optionally, session_token"
         raise SecretsError(f"{path}: must be {expected}; {_ADVICE}") from None
-    return _valid_keys(str(path), msgspec.structs.asdict(found))
+    return _valid_keys(str(path), msgspec.structs.asdict(content))
 
 
 def _valid_keys(source: str, values: Mapping[str, str]) -> Keys:

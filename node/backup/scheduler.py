@@ -203,8 +203,8 @@ class BackupScheduler:
     async def _peers(self) -> list[MemberRules]:
         """Return the other nodes that schedule backups of this exchange in this node's store."""
         store = fingerprint(self._config.backup)
-        others = [one for one in await self._ask_others() if one.backups and one.backups.store == store]
-        return [one for one in others if one.backups and one.backups.exchange in ("", self._id)]
+        others = [member for member in await self._ask_others() if member.backups and member.backups.store == store]
+        return [member for member in others if member.backups and member.backups.exchange in ("", self._id)]
 
     async def _back_up_if_chosen(self, settings: BackupConfig) -> None:
         await trio.to_thread.run_sync(self._check_archive)  # a node that has just lost files must not rank first
@@ -255,7 +255,7 @@ class BackupScheduler:
         assert self.now is not None
         others = await self._peers()
         self._learn_newest(stored, others)
-        if any(one.backups.running for one in others if one.backups is not None):
+        if any(member.backups.running for member in others if member.backups is not None):
             return False
         rivals = [one for one in others if one.backups is not None and one.backups.eligible]
         if self._due(settings):

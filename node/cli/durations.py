@@ -16,8 +16,8 @@ def duration_seconds(text: str, *, default_unit: str = "") -> Decimal | None:
     >>> duration_seconds("1.5m"), duration_seconds("10"), duration_seconds("10", default_unit="s")
     (Decimal('90.0'), None, Decimal('10'))
     """
-    found = _DURATION.fullmatch(text.strip())
-    if found is None:
+    match = _DURATION.fullmatch(text.strip())
+    if match is None:
         return None
-    unit = _UNIT_SECONDS.get(found[2] or default_unit)
-    return None if unit is None else Decimal(found[1]) * unit
+    unit = _UNIT_SECONDS.get(match[2] or default_unit)
+    return None if unit is None else Decimal(match[1]) * unit

@@ -173,10 +173,12 @@ def _account_id(client: SyncClient, id_or_name: str) -> str:
     """Return the id of the user's account with this name. Any other text is left for the exchange to look up."""
     if id_or_name.startswith("ACC_"):
         return id_or_name
-    named = [account.account_id for account in client.accounts() if account.account_name == id_or_name]
-    if len(named) > 1:
-        raise RequestFailed(f"you have {len(named)} accounts named {id_or_name!r}; give an id: {', '.join(named)}")
-    return named[0] if named else id_or_name
+    account_ids = [account.account_id for account in client.accounts() if account.account_name == id_or_name]
+    if len(account_ids) > 1:
+        raise RequestFailed(
+            f"you have {len(account_ids)} accounts named {id_or_name!r}; give an id: {', '.join(account_ids)}"
+        )
+    return account_ids[0] if account_ids else id_or_name
 
 
 def pages(ask: Callable[..., Any], limit: int, *args: Any, **filters: Any) -> Rows:

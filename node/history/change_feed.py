@@ -52,36 +52,36 @@ class ChangeFeed:
             selection = select()
             until = min(tail.index, self._machine.index)
             if is_verified and tail.covers(position):
-                found = await _read_batches(tail.batches_after(position), after, Filter(selection), query.limit)
+                page = await _read_batches(tail.batches_after(position), after, Filter(selection), query.limit)
             else:
-                found = await self._past.read(after, until, selection, query)
+                page = await self._past.read(after, until, selection, query)
                 is_verified = True
-            if found.row_count or found.has_more or trio.current_time() >= deadline:
-                return found
-            after = Entry(*found.last)
+            if page.row_count or page.has_more or trio.current_time() >= deadline:
+                return page
+            after = Entry(*page.last)
             position = until
             if not tail.batches_after(position) and tail.covers(position):
                 with trio.move_on_at(min(deadline, trio.current_time() + RECHECK_S)):
                     await tail.wait(Filter(selection))
 
 
-async def _read_batches(batches: Sequence[Batch], after: Entry, wanted: Filter, limit: int) -> Changes:
+async def _read_batches(batches: Sequence[Batch], after: Entry, row_filter: Filter, limit: int) -> Changes:
     """Build a page from the tail's batches, in slices, so that orders need not wait for it."""
     pieces: list[bytes] = []
     count = 0
     rows: list[Stored] = []
     for number, batch in enumerate(batches, 1):
-        selected = batch.select(wanted)
+        selected = batch.select(row_filter)
         rows += selected if number > 1 else [row for row in selected if changes.index_of(row) > after.log_index]
         is_last = number == len(batches)
         if is_last or len(rows) >= min(SLICE_KEYS, limit - count):
-            found = changes.from_stored(rows)
-            is_cut = changes.keep_first_entries(found, limit - count)
-            pieces += changes.encode(found)
-            count += len(found)
+            decoded = changes.from_stored(rows)
+            is_cut = changes.keep_first_entries(decoded, limit - count)
+            pieces += changes.encode(decoded)
+            count += len(decoded)
             rows = []
             if is_cut or (count >= limit and not is_last):
-                return Changes(pieces, count, Entry(found[-1].log_index, found[-1].timestamp), has_more=True)
+                return Changes(pieces, count, Entry(decoded[-1].log_index, decoded[-1].timestamp), has_more=True)
         if not is_last and (number % SLICE_KEYS == 0 or (selected and not rows)):
             await trio.lowlevel.checkpoint()
     return Changes(pieces, count, changes.entry_of(batches[-1].rows[-1]) if batches else after, has_more=False)

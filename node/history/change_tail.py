@@ -48,9 +48,9 @@ class Batch:
         self._by_table: defaultdict[int, list[Stored]] | None = None
         self._by_account: defaultdict[tuple[int, bytes], list[Stored]] | None = None
 
-    def select(self, wanted: Filter) -> list[Stored]:
+    def select(self, row_filter: Filter) -> list[Stored]:
         """Return the wanted rows, in no particular order. All consumers share the work of grouping them."""
-        if len(wanted.whole_tables) == len(BY_NUMBER):
+        if len(row_filter.whole_tables) == len(BY_NUMBER):
             return self.rows
         if self._by_table is None or self._by_account is None:
             self._by_table = defaultdict(list)
@@ -59,8 +59,8 @@ class Batch:
                 key = row[0]
                 self._by_table[key[0]].append(row)
                 self._by_account[key[0], changes.account_of(key)].append(row)
-        groups = [self._by_table[number] for number in self._by_table.keys() & wanted.whole_tables]
-        groups += [self._by_account[account] for account in self._by_account.keys() & wanted.accounts]
+        groups = [self._by_table[number] for number in self._by_table.keys() & row_filter.whole_tables]
+        groups += [self._by_account[account] for account in self._by_account.keys() & row_filter.accounts]
         return list(chain.from_iterable(groups))
 
 
@@ -94,8 +94,8 @@ class ChangeTail:
         self.bytes += batch.size
         if self.bytes > self.bytes_max:
             self._evict()
-        for woken, wanted in self.waiters.items():
-            if batch.select(wanted):
+        for woken, row_filter in self.waiters.items():
+            if batch.select(row_filter):
                 woken.set()
 
     def _evict(self) -> None:
@@ -128,10 +128,10 @@ class ChangeTail:
         """Return the batches that have changes after a log index. The first may also have earlier ones."""
         return self._batches[bisect_right(self._batches, after, key=_LAST) :]
 
-    async def wait(self, wanted: Filter) -> None:
+    async def wait(self, row_filter: Filter) -> None:
         """Wait for the next change that passes the filter."""
         woken = trio.Event()
-        self.waiters[woken] = wanted
+        self.waiters[woken] = row_filter
         try:
             await woken.wait()
         finally:

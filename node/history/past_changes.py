@@ -88,7 +88,7 @@ class PastChanges:
     async def _ask(
         self, view: View, archived: ArchiveIndex, after: int, until: int, selection: Selection, limit: int
     ) -> tuple[Header, list[bytes]]:
-        asked = ChangeRange(
+        request = ChangeRange(
             after=after,
             until=until,
             selection=dict(selection),
@@ -106,9 +106,9 @@ class PastChanges:
             directory=str(self._history.directory),
             tables=[part.info for part in view.tables if part.info.min_index <= until],
             archived={},
-            changes=asked,
+            changes=request,
         )
-        question = await trio.to_thread.run_sync(_encode_job, job, asked, view)
+        question = await trio.to_thread.run_sync(_encode_job, job, request, view)
         return await self._queries.ask_process(question, PAGE_BYTES_MAX)
 
 
@@ -125,10 +125,10 @@ def _check_cursor(
     after: Entry, header: Header, gaps: Sequence[Gap], archived: ArchiveIndex, query: ChangeQuery
 ) -> None:
     """Raise unless the history has the cursor's entry, or has lost it in a way that the caller accepts."""
-    found = header.at_cursor
-    if found == after:
+    at_cursor = header.at_cursor
+    if at_cursor == after:
         return
-    if found.log_index == after.log_index or (found != START and found.time_ns >= after.time_ns):
+    if at_cursor.log_index == after.log_index or (at_cursor != START and at_cursor.time_ns >= after.time_ns):
         raise CursorDiverged
     for gap in gaps:
         if gap.first <= after.log_index:
@@ -158,19 +158,19 @@ def _check_pruned(after: Entry, cursor_day: int, selection: Selection, archived:
         raise ChangesPruned(name, day)
 
 
-def _encode_job(job: Job, asked: ChangeRange, view: View) -> list[bytes]:
+def _encode_job(job: Job, request: ChangeRange, view: View) -> list[bytes]:
     """Encode a job with the unflushed rows that it needs. This is slow, so call it in a thread."""
-    low, high = keys.tail(asked.after + 1, 0), keys.tail(asked.until + 1, 0)
+    low, high = keys.tail(request.after + 1, 0), keys.tail(request.until + 1, 0)
     rows: list[Stored] = []
     previous: dict[bytes, Stored] = {}  # for each table and day, a row of the last entry up to the cursor
-    for table in changes.TABLES if view.flushed_index < asked.until else ():
+    for table in changes.TABLES if view.flushed_index < request.until else ():
         for key, value in view.memory_scan(table.prefix(), keys.after(table.prefix())):
             end = key[-keys.TAIL_BYTES :]
             if value is None or end >= high:
                 continue
             if end >= low:
                 rows.append((key, value))
-            elif (known := previous.get(key[:DAY_BYTES])) is None or known[0][-keys.TAIL_BYTES :] < end:
+            elif (newest := previous.get(key[:DAY_BYTES])) is None or newest[0][-keys.TAIL_BYTES :] < end:
                 previous[key[:DAY_BYTES]] = key, value
     rows += previous.values()
     pieces = [rows[first : first + ROWS_PER_FRAME] for first in range(0, len(rows), ROWS_PER_FRAME)]

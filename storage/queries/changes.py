@@ -57,27 +57,29 @@ class Part(Protocol):
 
 
 def read_changes(
-    job: Job, asked: ChangeRange, memory: Sequence[Stored], tables: Tables, cache: FrameCache
+    job: Job, request: ChangeRange, memory: Sequence[Stored], tables: Tables, cache: FrameCache
 ) -> tuple[Header, list[bytes]]:
     """Return a page of changes, and what the history has at the cursor. Raises Unfinished, StorageError."""
-    parts = sorted(_parts(job, asked, memory, tables, cache), key=lambda part: part.first)
-    at_cursor, day = _newest(parts, asked.after)
-    end = _page_end(parts, asked)
-    found: list[Change] = []
+    parts = sorted(_parts(job, request, memory, tables, cache), key=lambda part: part.first)
+    at_cursor, day = _newest(parts, request.after)
+    end = _page_end(parts, request)
+    page: list[Change] = []
     for part in parts:
-        if _is_wanted(part, asked, end):
-            found += part.read(asked.after, end, asked.selection[part.table.name])
-    if changes.keep_first_entries(found, asked.limit):
-        end = found[-1].log_index
-    last = Entry(end, found[-1].timestamp) if found and found[-1].log_index == end else _newest(parts, end)[0]
-    header = Header(row_count=len(found), truncated=end < asked.until, at_cursor=at_cursor, cursor_day=day, last=last)
-    return header, changes.encode(found)
+        if _is_wanted(part, request, end):
+            page += part.read(request.after, end, request.selection[part.table.name])
+    if changes.keep_first_entries(page, request.limit):
+        end = page[-1].log_index
+    last = Entry(end, page[-1].timestamp) if page and page[-1].log_index == end else _newest(parts, end)[0]
+    header = Header(row_count=len(page), truncated=end < request.until, at_cursor=at_cursor, cursor_day=day, last=last)
+    return header, changes.encode(page)
 
 
-def _parts(job: Job, asked: ChangeRange, memory: Sequence[Stored], tables: Tables, cache: FrameCache) -> Iterator[Part]:
-    deadline = time.monotonic() + asked.seconds
-    archived = _split_prefixes(asked.archived_prefixes)
-    for file in asked.files:
+def _parts(
+    job: Job, request: ChangeRange, memory: Sequence[Stored], tables: Tables, cache: FrameCache
+) -> Iterator[Part]:
+    deadline = time.monotonic() + request.seconds
+    archived = _split_prefixes(request.archived_prefixes)
+    for file in request.files:
         yield _ArchivedPart(file, cache, deadline)
     for info in job.tables:
         prefixes = cache.summaries.get(("change days", info.number))
@@ -108,20 +110,20 @@ def _day_prefixes(tables: Tables, info: TableInfo) -> tuple[bytes, ...]:
     return tuple(table.prefix(day) for table in changes.TABLES for day in table.days(scan))
 
 
-def _is_wanted(part: Part, asked: ChangeRange, end: int) -> bool:
-    return part.table.name in asked.selection and asked.after < part.last and part.first <= end
+def _is_wanted(part: Part, request: ChangeRange, end: int) -> bool:
+    return part.table.name in request.selection and request.after < part.last and part.first <= end
 
 
-def _page_end(parts: Sequence[Part], asked: ChangeRange) -> int:
+def _page_end(parts: Sequence[Part], request: ChangeRange) -> int:
     """Return the log index at which the page has about `limit` rows. `parts` are sorted by their first entry."""
-    end = asked.until
+    end = request.until
     sizes = pl.DataFrame(schema=_SIZES)
     for part in parts:
-        if not _is_wanted(part, asked, end):
+        if not _is_wanted(part, request, end):
             continue
-        added = part.sizes(asked.after, end, asked.selection[part.table.name], asked.limit)
-        sizes = pl.concat([sizes, added]).sort("log_index").head(asked.limit)
-        full = sizes.filter(pl.col("rows").cum_sum() >= asked.limit)
+        added = part.sizes(request.after, end, request.selection[part.table.name], request.limit)
+        sizes = pl.concat([sizes, added]).sort("log_index").head(request.limit)
+        full = sizes.filter(pl.col("rows").cum_sum() >= request.limit)
         if full.height:
             end = full.item(0, "log_index")
     return end
@@ -159,11 +161,11 @@ def _row_count(value: bytes) -> int:
 
 def _wanted(rows: Sequence[Stored], after: int, until: int, accounts: Collection[str] | None) -> list[Stored]:
     low, high = keys.tail(after + 1, 0), keys.tail(until + 1, 0)
-    found = [row for row in rows if low <= row[0][-keys.TAIL_BYTES :] < high]
+    in_range = [row for row in rows if low <= row[0][-keys.TAIL_BYTES :] < high]
     if accounts is None:
-        return found
+        return in_range
     names = set(map(keys.text, accounts))
-    return [row for row in found if changes.account_of(row[0]) in names]
+    return [row for row in in_range if changes.account_of(row[0]) in names]
 
 
 class _MemoryPart:
@@ -280,17 +282,17 @@ class _ArchivedPart:
     def _read_ahead(self, after: int, accounts: list[str] | None, limit: int) -> pl.DataFrame:
         """Return the whole entries of at least the next `limit` wanted rows, or all that are left, by log index."""
         key = "change rows", self._file, None if accounts is None else tuple(accounts)
-        known = self._cache.get(key)
-        if known is not None:
-            start, end, frame = known
+        cached = self._cache.get(key)
+        if cached is not None:
+            start, end, frame = cached
             if start <= after and (end == self.last or _between(frame, after, end).height >= limit):
                 return frame
         rows = self._scan().filter(after < INDEX)
         if accounts is not None:
             rows = rows.filter(pl.col("account_id").is_in(accounts))
-        wanted = max(READ_AHEAD_ROWS, limit)
-        indexes = rows.select(INDEX.bottom_k(wanted)).collect().to_series()
-        end = indexes.sort()[-1] if len(indexes) == wanted else self.last
+        row_count = max(READ_AHEAD_ROWS, limit)
+        indexes = rows.select(INDEX.bottom_k(row_count)).collect().to_series()
+        end = indexes.sort()[-1] if len(indexes) == row_count else self.last
         amounts = [column.name for column in self.table.columns if column.kind in (Kind.PRICE, Kind.MONEY)]
         units = pl.col(amounts).to_physical().cast(pl.Int64)
         frame = rows.filter(end >= INDEX).with_columns(units).collect().sort("log_index")

@@ -193,12 +193,12 @@ def test_the_network_policy_admits_the_charts_pods_and_the_clients(clients):
         "drill": objects["CronJob qaexchange-drill"]["spec"]["jobTemplate"]["spec"]["template"]["metadata"]["labels"],
         "chaos": runner["metadata"]["labels"],
         "trader": {"app": "trader"},
-        "stranger": {},
+        "anonymous": {},
     }
     policy = objects["NetworkPolicy qaexchange"]
     assert {name for name, labels in pods.items() if admits(policy, 7101, labels)} == {"node"}
     refused = {name for name, labels in pods.items() if not admits(policy, 8101, labels)}
-    assert refused == (set() if clients == "[]" else {"stranger"})
+    assert refused == (set() if clients == "[]" else {"anonymous"})
     assert not {"NetworkPolicy qaexchange", "CronJob qaexchange-drill"} & render().keys()
 
 

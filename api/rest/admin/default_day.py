@@ -29,21 +29,21 @@ def default_day(context: ApiContext) -> int:
     return 0
 
 
-def day_to_price(context: ApiContext, given: str | int | None) -> int:
+def day_to_price(context: ApiContext, requested_day: str | int | None) -> int:
     """Return the day for which a settlement price is set or removed. Raises Malformed if that is unclear."""
     machine = context.machine
-    if given:
-        return day_number(given)
+    if requested_day:
+        return day_number(requested_day)
     if machine.settlements.results and not default_day(context):
         raise _missing_day(context)
     return machine.trading_day
 
 
-def day_to_correct(context: ApiContext, given: str | int | None, *, dry_run: bool) -> int:
+def day_to_correct(context: ApiContext, requested_day: str | int | None, *, dry_run: bool) -> int:
     """Return the day whose settlement is corrected. Raises Malformed if several days could be meant."""
     results = context.machine.settlements.results
-    if given:
-        return day_number(given)
+    if requested_day:
+        return day_number(requested_day)
     if len(results) > 1 and not dry_run:
         raise _missing_day(context)
     return next(reversed(results), context.machine.trading_day)

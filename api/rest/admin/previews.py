@@ -121,8 +121,8 @@ async def settle(call: Call) -> Result:
         after = effect.after
         accounts.add(effect, abs(after.balance - effect.before.balance))
         free = after.balance - after.margin - _surviving_fees(account, scenario, next_day)
-        kept = (one for name, one in account.positions.items() if name not in expiring)
-        has_lots = any(one.long.volume or one.short.volume for one in kept)
+        remaining = (position for name, position in account.positions.items() if name not in expiring)
+        has_lots = any(position.long.volume or position.short.volume for position in remaining)
         if has_lots and settlement.is_underfunded(machine, after.margin, after.balance, free, has_lots):
             liquidations.add(effect, -free)
 

@@ -65,19 +65,19 @@ async def issue_key(call: Call) -> Result:
         )
     key_terms.check_addresses(body.addresses)
     user_id = _named(call).user_id
-    made = api_keys.make(user_id, call.context.security.random_bytes)
+    new_key = api_keys.make(user_id, call.context.security.random_bytes)
     command = IssueKey(
         user_id,
-        made.key_id,
+        new_key.key_id,
         body.name,
-        made.digest,
+        new_key.digest,
         key_terms.scope_mask(body.scopes),
         key_terms.expiry_ns(call, body.days, body.expires_ns),
         list(body.addresses),
         principal.user_id,
     )
     issued = await call.submit(command)
-    return Result({**issued.data, "key": made.text}, issued.receipt)
+    return Result({**issued.data, "key": new_key.text}, issued.receipt)
 
 
 async def stop(call: Call) -> Result:

@@ -71,7 +71,7 @@ def _needs_password(call: Call) -> bool:
 async def keys(call: Call) -> Result:
     """List your API keys, without their secrets."""
     owner = _owner(call)
-    listed = [
+    key_bodies = [
         Key(
             key.key_id,
             key.name,
@@ -85,7 +85,7 @@ async def keys(call: Call) -> Result:
         )
         for key in owner.keys.values()
     ]
-    return Result(Keys(listed, _needs_password(call)))
+    return Result(Keys(key_bodies, _needs_password(call)))
 
 
 async def create_key(call: Call) -> Result:

@@ -95,26 +95,26 @@ async def roles(call: Call) -> Result:
 
     From rules level 13, a user who may no longer trade loses their resting opening orders. Stop losses stay.
     """
-    named = _named(call)
+    user = _named(call)
     if not call.context.machine.rules.caps_key_roles:
-        _check_no_key_widens(call, named, admin_commands.role_mask(call.body.roles))
-    return await call.submit(admin_commands.set_roles(call.principal, named.user_id, call.body))
+        _check_no_key_widens(call, user, admin_commands.role_mask(call.body.roles))
+    return await call.submit(admin_commands.set_roles(call.principal, user.user_id, call.body))
 
 
-def _check_no_key_widens(call: Call, named: User, new_roles: int) -> None:
+def _check_no_key_widens(call: Call, user: User, new_roles: int) -> None:
     """Raise Refused if an API key would gain rights, at a rules level where keys follow their user's roles."""
     now_ns = call.context.clock.wall_ns()
     widened = [
         key.name
-        for key in named.keys.values()
+        for key in user.keys.values()
         if not 0 < key.expires_ns <= now_ns
-        and permissions_of_key(new_roles, key.scopes) - permissions_of_key(named.roles, key.scopes)
+        and permissions_of_key(new_roles, key.scopes) - permissions_of_key(user.roles, key.scopes)
     ]
     if widened:
         level = call.context.machine.rules.level
         raise Refused(
             rejects.RULES_NOT_RAISED,
-            f"roles: at rules level {level}, these API keys of {named.username!r} would gain rights: "
+            f"roles: at rules level {level}, these API keys of {user.username!r} would gain rights: "
             f"{', '.join(map(repr, widened))}; run `qaexchange upgrade`, or revoke them first",
             {"keys": widened},
             zh=f"当前规则级别为 {level}，该用户的密钥 {'、'.join(widened)} 会获得更多权限；请先升级或撤销这些密钥",

@@ -72,14 +72,22 @@ def _leaderboard(call: Call, top: int | None = None) -> bodies.Leaderboard:
     """Return the whole leaderboard as of now, or the first `top` rows and the caller's from the shared standings."""
     query: schemas.StandingsQuery = call.query
     context = call.context
-    found = named(call)
-    number = query.round or found.round
+    contest = named(call)
+    number = query.round or contest.round
     day = 0 if query.day is None else day_number(query.day)
-    rank = partial(_rank, context.machine, found, number, day)
+    rank = partial(_rank, context.machine, contest, number, day)
     if top is None:
         ranking = rank()
     else:
-        key = (found.contest_id, number, day, found.round, found.status, found.provisional, len(found.entrants))
+        key = (
+            contest.contest_id,
+            number,
+            day,
+            contest.round,
+            contest.status,
+            contest.provisional,
+            len(contest.entrants),
+        )
         ranking = context.standings.get(key, context.machine.index, context.clock.wall_ns(), rank)
         request_cost.count(min(top, len(ranking.rows)))
     user_ids = list(islice(ranking.rows, top))

@@ -204,8 +204,8 @@ async def _listed(call: Call, accounts: list[Account]) -> Result:
         return Result(past, headers=gaps(call.context))
     reader = HistoryReader(call.context)
     orders = evicted_orders.OrderList(reader, accounts, query, alive=query.alive, instrument_id=query.instrument_id)
-    found = await orders.page()
-    return Result(found, headers=gaps(call.context)) if orders.needs_history() else Result(found)
+    page = await orders.page()
+    return Result(page, headers=gaps(call.context)) if orders.needs_history() else Result(page)
 
 
 SUBMIT_BATCH: Final = write("POST", "/api/order/batch", any_of(P.BATCH_ORDER), batch, trading_schemas.Batch)

@@ -113,7 +113,7 @@ async def rankings(call: Call) -> Result:
                     "real_name": (account.user.real_name or None) if sees_names else None,
                 }
             )
-        ranked.sort(key=lambda one: _place(one, query.rank_by))
+        ranked.sort(key=lambda row: _place(row, query.rank_by))
         del ranked[query.limit :]
 
     await call.services.scanner.scan(chunks(traded | settled | holders, BATCH_SIZE), rank)

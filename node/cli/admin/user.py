@@ -150,13 +150,18 @@ def keys(client: SyncClient, user: UserArgument) -> Any:
 
 @subcommand(app)
 def issue_key(
-    client: SyncClient, user: UserArgument, name: KeyName, may: Scopes = None, days: Days = 0, address: Addresses = None
+    client: SyncClient,
+    user: UserArgument,
+    name: KeyName,
+    scope_names: Scopes = None,
+    days: Days = 0,
+    address: Addresses = None,
 ) -> Any:
     """Issue an API key for a customer who has no password. It replaces the customer's key of the same name.
 
     Set QAEXCHANGE_TOKEN to an API key with the scope `manage`, because a login cannot issue keys.
     """
-    scopes = cast(list[Scope], may or ["read", "trade"])
+    scopes = cast(list[Scope], scope_names or ["read", "trade"])
     return client.issue_key(_id(client, user), name, scopes=scopes, days=days, addresses=address or ())
 
 

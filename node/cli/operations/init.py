@@ -39,11 +39,11 @@ def begin(path: Path | None, layout: Layout | None = None) -> ClusterConfig:
     environ = os.environ
     secrets_dir = Path(environ.get("QAEXCHANGE_DATA_DIR") or "data") / SECRETS_DIR
     if path is None and not environ.get("QAEXCHANGE_CONFIG") and not secrets_dir.exists():
-        found = find_config()
+        config_path = find_config()
         if layout is not None:
-            new = layout.write(found)
+            new = layout.write(config_path)
         else:
-            new = found if config_default.write(found) else None
+            new = config_path if config_default.write(config_path) else None
         if new is not None:
             size = layout.size if layout else "three nodes"
             typer.echo(f"Created {new.absolute()} with {size} on this machine. Its comments explain every setting.")

@@ -111,14 +111,14 @@ def _check_nothing_is_left_out(source: Source, later: LaterData, last_stored: in
     """
     if last_stored <= source.last:
         return
-    continued = max((one.last for one in chain(later.segments, source.last)), default=source.last)
+    continued = max((segment.last for segment in chain(later.segments, source.last)), default=source.last)
     if type(source) is BackupSource and continued >= later.last_restorable:
-        how = "add `--until latest`"
+        remedy = "add `--until latest`"
     else:
-        how = f"leave out {source.path.name}, so that the scheduled backups are used"
+        remedy = f"leave out {source.path.name}, so that the scheduled backups are used"
     raise BackupError(
         f"{source.path.name} reaches entry {source.last}, but {later.config.backup.to} has later entries, up to "
-        f"{last_stored}. To restore them too, {how}. To give them up, use `--until {source.last}`"
+        f"{last_stored}. To restore them too, {remedy}. To give them up, use `--until {source.last}`"
     )
 
 

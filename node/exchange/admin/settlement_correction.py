@@ -82,17 +82,20 @@ def plan(state: State, command: CorrectSettlement) -> Plan:
     it is not allowed.
     """
     prices = _checked_prices(state, command)
-    held: dict[str, dict[str, int]] = {}  # account id -> the new prices of its instruments
+    held_prices: dict[str, dict[str, int]] = {}  # account id -> the new prices of its instruments
     for name, ticks in prices.items():
         for account_id, account in state.instruments[name].holders.items():
             position = account.positions[name]
             if position.long.volume or position.short.volume:
-                held.setdefault(account_id, {})[name] = ticks
+                held_prices.setdefault(account_id, {})[name] = ticks
     listed = dict.fromkeys(state.settlements.listed)
     correction = Correction(command.trading_day, command.reason, _old_prices(state, prices), False)
     return Plan(
         [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()],
-        {one: account_events(state, state.accounts[one], own, one in listed, correction) for one, own in held.items()},
+        {
+            account_id: account_events(state, state.accounts[account_id], new_prices, account_id in listed, correction)
+            for account_id, new_prices in held_prices.items()
+        },
     )
 
 
@@ -291,10 +294,10 @@ def _execute(state: State, command: CorrectSettlement, planned: Plan, events: li
         if Phase.AUCTION_ORDER <= instrument.phase <= Phase.AUCTION_NO_CANCEL:
             auction.review(instrument, events)
     review_fund(state)
-    outcomes = {account_id: own[0].liquidation for account_id, own in planned.accounts.items()}
+    outcomes = {account_id: corrected[0].liquidation for account_id, corrected in planned.accounts.items()}
     for account_id, outcome in outcomes.items():
         follow_balance(state, state.accounts[account_id], outcome, events)
-    profit_units = sum(event.profit_units for own in planned.accounts.values() for event in own)
+    profit_units = sum(event.profit_units for corrected in planned.accounts.values() for event in corrected)
     update_results(state, command.trading_day, outcomes, profit_units)
 
 
@@ -341,7 +344,7 @@ def _update_listed(state: State, outcomes: dict[str, int]) -> None:
     newly added accounts starts at once.
     """
     settlements, liquidations = state.settlements, state.liquidations
-    changed = {one: outcome for one, outcome in outcomes.items() if outcome != UNCHANGED}
+    changed = {account_id: outcome for account_id, outcome in outcomes.items() if outcome != UNCHANGED}
     listed = settlements.listed
     if liquidations.listed_day == state.trading_day:
         liquidations.listed_next = sum(one not in changed for one in listed[: liquidations.listed_next])

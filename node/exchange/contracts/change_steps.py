@@ -118,11 +118,11 @@ def _resettle(
         return 0
     prices = {name: state.instruments[name].pre_settlement_ticks for name in _held(change, account)}
     correction = settlement_correction.Correction(change.trading_day, change.reason, change.instruments, True)
-    own = settlement_correction.account_events(state, account, prices, account.account_id in listed, correction)
-    settlement_correction.resettle(state, account, own)
-    events += own
-    change.outcomes[account.account_id] = own[0].liquidation
-    change.profit_units += sum(event.profit_units for event in own)
+    corrected = settlement_correction.account_events(state, account, prices, account.account_id in listed, correction)
+    settlement_correction.resettle(state, account, corrected)
+    events += corrected
+    change.outcomes[account.account_id] = corrected[0].liquidation
+    change.profit_units += sum(event.profit_units for event in corrected)
     return len(change.instruments) // SCANNED_PER_STEP
 
 

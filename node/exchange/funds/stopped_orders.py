@@ -25,8 +25,8 @@ def cancel(state: State, user: User, most: int, events: list[Event]) -> int:
             if conditional.state == PENDING and count < most:
                 triggers.cancel_with_detail(state, conditional, detail, events)
                 count += 1
-        own = (order for order in account.live.values() if order.source != LIQUIDATION)
-        orders = list(islice(own, most - count))
+        own_orders = (order for order in account.live.values() if order.source != LIQUIDATION)
+        orders = list(islice(own_orders, most - count))
         if orders:
             trading.cancel_each(state, orders, BY_ADMINISTRATOR, events)
             state.monitor.touched[account.account_id] = account  # the released funds may pay a debt

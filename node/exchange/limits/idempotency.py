@@ -190,7 +190,7 @@ class IdempotencyKeys:
             and self is not self._user.requests
         ):
             ended = sequenced_keys.start(self.sequences, request_id, state.real_ns)
-            self._count(state, -sum([len(one.results) for one in ended.values()]))
+            self._count(state, -sum([len(idle.results) for idle in ended.values()]))
             if ended and state.rules.keeps_live_keys:
                 self._keep_live_orders(state, ended)
             sequence = sequenced_keys.sequence_of(self.sequences, request_id)
@@ -475,10 +475,10 @@ class IdempotentRequest:
 
 def _unpacked(sequence: KeySequence, request_id: str) -> Request | None:
     """Return the result that is stored with a client session for one of its keys, or None."""
-    found = sequence.find(request_id)
-    if found is None:
+    packed = sequence.find(request_id)
+    if packed is None:
         return None
-    _, fingerprint, index, time_ns, order_id, state, filled, cost, first_trade, trades, reason = found
+    _, fingerprint, index, time_ns, order_id, state, filled, cost, first_trade, trades, reason = packed
     return Request(fingerprint, index, time_ns, 0, "", "", order_id, state, filled, cost, first_trade, trades, reason)
 
 

@@ -118,7 +118,7 @@ def start(sequences: Sequences, key: str, time_ns: int) -> Sequences:
     """
     if number_of(key) // STEP * STEP <= WINDOW:
         return {}
-    ended = {name: one for name, one in sequences.items() if one.used_ns < time_ns - REQUEST_MEMORY_NS}
+    ended = {name: sequence for name, sequence in sequences.items() if sequence.used_ns < time_ns - REQUEST_MEMORY_NS}
     for session in ended:
         del sequences[session]
     if len(sequences) < SESSIONS_MAX:

@@ -229,8 +229,8 @@ def find_config(path: Path | None = None, environ: Mapping[str, str] | None = No
     environ = os.environ if environ is None else environ
     if path is not None:
         return path
-    if named := environ.get("QAEXCHANGE_CONFIG"):
-        return Path(named)
+    if env_path := environ.get("QAEXCHANGE_CONFIG"):
+        return Path(env_path)
     return Path(LOCAL_FILE if os.access(LOCAL_FILE, os.F_OK) else "cluster.toml")
 
 

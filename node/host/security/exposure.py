@@ -44,9 +44,9 @@ def check(config: ClusterConfig, name: str) -> None:
     """Raise ConfigError if a node would start a new exchange on an unencrypted address that no setting allows."""
     addresses = not_chosen(config, config.node(name))
     if addresses and _starts_new_exchange(config, name):
-        listed = " and ".join(f"plain {protocol} on {address}" for protocol, address in addresses.items())
+        listeners = " and ".join(f"plain {protocol} on {address}" for protocol, address in addresses.items())
         raise ConfigError(
-            f"{config.path}: {name} would serve {listed}, so passwords would cross the network unencrypted; {REMEDY}"
+            f"{config.path}: {name} would serve {listeners}, so passwords would cross the network unencrypted; {REMEDY}"
         )
 
 

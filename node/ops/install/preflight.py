@@ -59,15 +59,15 @@ def bind_problem(node: NodeConfig) -> str:
 def address_problem(key: str, address: Address) -> str:
     """Return the error if the address of the setting `key` cannot be bound, or an empty string."""
     try:
-        found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
-        with socket.socket(found[0][0]) as probe:
+        resolved = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+        with socket.socket(resolved[0][0]) as probe:
             reuse_address(probe)  # as the node does
-            probe.bind(found[0][4])
+            probe.bind(resolved[0][4])
     except PermissionError as error:
         return f"{key} = {str(address)!r}: {error.strerror}; choose another port in cluster.toml"
     except OSError as error:
-        why = "is not an address of this machine" if error.errno == errno.EADDRNOTAVAIL else error.strerror or error
-        return f"{key} = {str(address)!r}: {why}"
+        reason = "is not an address of this machine" if error.errno == errno.EADDRNOTAVAIL else error.strerror or error
+        return f"{key} = {str(address)!r}: {reason}"
     return ""
 
 

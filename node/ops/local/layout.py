@@ -67,30 +67,32 @@ class Layout:
             _set_ports(node, {"api": api_port, "raft": api_port + len(nodes), "fix": ctp_port + number})
         return with_table(tomlkit.dumps(document), "demo", {"ctp_port": ctp_port})
 
-    def write(self, found: Path) -> Path | None:
-        """Write the settings of a new exchange, and return their path. Return None if the file `found` is to be used.
+    def write(self, config_path: Path) -> Path | None:
+        """Write the settings of a new exchange, and return their path. Return None if `config_path` is to be used.
 
         Raises ConfigError, or LocalClusterError if a port is in use. Nothing is written then, so that the user can try
         another port in the same directory.
         """
-        if not found.exists():
-            source, target, text = config_default.path(), found, self.text()
-        elif self._needs_copy(found):
-            source, target, text = found, found.with_name(LOCAL_FILE), self.text(found)
-            text = f"# Commands in this directory read this file in place of {found.name}.\n{text}"
+        if not config_path.exists():
+            source, target, text = config_default.path(), config_path, self.text()
+        elif self._needs_copy(config_path):
+            source, target, text = config_path, config_path.with_name(LOCAL_FILE), self.text(config_path)
+            text = f"# Commands in this directory read this file in place of {config_path.name}.\n{text}"
         else:
             return None
         self.check_ports(config_of(source, text))
         return target if config_default.write(target, text) else None
 
-    def _needs_copy(self, found: Path) -> bool:
-        """Return True if `found` has the shipped nodes and no exchange, as in a fresh clone, but others are wanted."""
-        if self == Layout() or found.name == LOCAL_FILE:
+    def _needs_copy(self, config_path: Path) -> bool:
+        """Return True if the file has the shipped nodes and no exchange, as in a fresh clone, but others are wanted."""
+        if self == Layout() or config_path.name == LOCAL_FILE:
             return False
-        config = load_config(found)
-        has_exchange = config.secrets_dir.exists() or load_config(found, {}).secrets_dir.exists()
+        config = load_config(config_path)
+        has_exchange = config.secrets_dir.exists() or load_config(config_path, {}).secrets_dir.exists()
         shipped = tomllib.loads(Layout().text())
-        return bool(self._difference(config)) and not has_exchange and tables_of(found)["nodes"] == shipped["nodes"]
+        return (
+            bool(self._difference(config)) and not has_exchange and tables_of(config_path)["nodes"] == shipped["nodes"]
+        )
 
     def check(self, config: ClusterConfig) -> None:
         """Raise ConfigError if the configuration has other nodes or ports."""
@@ -101,12 +103,12 @@ class Layout:
             raise ConfigError(f"{difference}, and `up` never edits that file; {remedy}")
 
     def _difference(self, config: ClusterConfig) -> str:
-        for option, wanted, actual in (
+        for option, requested, actual in (
             ("--nodes", self.nodes, len(config.nodes)),
             ("--port", self.port, leader_proxy.port_of(config)),
         ):
-            if wanted not in (None, actual):
-                return f"{option} {wanted}: {config.path} has {actual}"
+            if requested not in (None, actual):
+                return f"{option} {requested}: {config.path} has {actual}"
         return ""
 
     def check_ports(self, config: ClusterConfig) -> list[str]:
@@ -160,8 +162,8 @@ def _set_ports(node: Table, ports: dict[str, int]) -> None:
             if key in node:
                 node[key] = _with_port(node[key], port)
     for _, item in node.value.body:
-        if isinstance(item, Comment) and (found := _ADDRESS_LINE.search(item.trivia.comment)):
-            item.trivia.comment = item.trivia.comment.replace(f':{found[2]}"', f':{ports[found[1]]}"', 1)
+        if isinstance(item, Comment) and (match := _ADDRESS_LINE.search(item.trivia.comment)):
+            item.trivia.comment = item.trivia.comment.replace(f':{match[2]}"', f':{ports[match[1]]}"', 1)
 
 
 def _shifted(address: str, shift: int) -> str:

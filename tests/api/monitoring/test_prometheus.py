@@ -82,14 +82,14 @@ async def test_only_those_who_may_read_the_fund_see_it_in_private_metrics(tmp_pa
         await node.raise_rules()
         admin, _ = await node.add_trader("root", role=Role.ADMIN)
         trader, _ = await node.add_trader("alice")
-        async with client(node, admin) as office, client(node, trader) as customer, client(node) as stranger:
+        async with client(node, admin) as office, client(node, trader) as customer, client(node) as anonymous:
             both = {"qaexchange_fund_yuan", "qaexchange_debts_yuan"}
             assert await amounts(office) == both
-            assert not await amounts(stranger)
+            assert not await amounts(anonymous)
             assert not await amounts(customer)
-            assert not await amounts(stranger, headers={"Authorization": "Bearer wrong"})
+            assert not await amounts(anonymous, headers={"Authorization": "Bearer wrong"})
             made = await office.post("/api/auth/keys", json={"name": "scrape", "scopes": ["read"]})
-            assert await amounts(stranger, headers={"Authorization": f"Bearer {made.json()['data']['key']}"}) == both
+            assert await amounts(anonymous, headers={"Authorization": f"Bearer {made.json()['data']['key']}"}) == both
 
 
 def test_the_public_warning_about_debts_names_no_amount():

@@ -134,7 +134,7 @@ async def test_each_item_of_a_batch_has_the_outcome_of_its_own_key(node):
     assert [row["error"]["outcome"] for row in response.json()["data"]["results"]] == ["unknown", "not_executed"]
 
 
-async def test_a_stranger_learns_nothing_about_a_key(node):
+async def test_an_anonymous_caller_learns_nothing_about_a_key(node):
     ada, account = await trader(node)
     bob, _ = await trader(node, name="bob")
     await post(node, ada, order(account, price=69_000, client_order_id="placed"))

@@ -42,9 +42,9 @@ def changes(
     query = {"after": after, "tables": names, "limit": limit, "wait_ms": wait_ms, "level": caller.level}
     query["allow_gaps"] = "true" if allow_gaps else "false"
     request = Request("GET", f"/api/data/changes?{urlencode(query)}", "changes", share=QUESTION)
-    done = yield from caller.session.call(request, caller.deadline + wait_ms / 1000)
+    response = yield from caller.session.call(request, caller.deadline + wait_ms / 1000)
     try:
-        return _decode(done.data)
+        return _decode(response.data)
     except msgspec.DecodeError as error:
         raise errors.ProtocolError(f"the response is not a page of changes: {error}", asked=request.asked) from None
 

@@ -200,13 +200,13 @@ class Session:
             return (yield from self._call(request, deadline))
         self.unanswered.add(key)
         try:
-            done = yield from self._call(request, deadline)
+            response = yield from self._call(request, deadline)
         except errors.ClientError as error:
             self.unanswered.remove(key)
             self.unanswered.note(error, key)
             raise
         self.unanswered.remove(key)
-        return done
+        return response
 
     def _call(self, request: Request, deadline: float) -> Flow[Done]:
         if request.authenticated and self.access.begin_renewal():

@@ -47,7 +47,7 @@ RECORDED_KEYS: Final = frozenset(
 _TERMS_OF_KEY: Final[dict[str, tuple[str, ...]]] = {
     "limit_rate": ("limit_up_rate", "limit_down_rate"),
     "last_trading_day": ("expiry_day",),
-    **{f"{one}_{part}": (f"{one}_rate", f"{one}_amount") for one in CHARGES for part in ("rate", "amount")},
+    **{f"{charge}_{part}": (f"{charge}_rate", f"{charge}_amount") for charge in CHARGES for part in ("rate", "amount")},
 }
 
 

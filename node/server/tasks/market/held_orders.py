@@ -94,8 +94,8 @@ class HoldingReplica(Replica):
             super().propose(commands, done, timeout_s=timeout_s)
 
     def waiting_commands(self, part: bytes) -> list[bytes]:
-        held = [command for one in self._held for command in one.commands if part in command]
-        return super().waiting_commands(part) + held
+        held_commands = [command for proposal in self._held for command in proposal.commands if part in command]
+        return super().waiting_commands(part) + held_commands
 
     def can_search_waiting(self) -> bool:
         return self._held_count <= SEARCHED_MAX and super().can_search_waiting()

@@ -182,7 +182,7 @@ def test_an_unfinished_install_does_not_let_empty_volumes_form_under_other_keys(
     assert "configmaps/ours-forming" not in unfinished.objects
 
 
-def test_a_new_exchange_admits_no_strangers_and_deletes_no_history(server):
+def test_a_new_exchange_admits_no_anonymous_users_and_deletes_no_history(server):
     config = config_of(Path("cluster.toml"), bundle(server)["cluster.toml"].decode(), {})
     assert not (config.api.open_registration or config.api.public_fund_metrics or config.backup.to)
     assert not config.history.archive_days and not config.history.retention(created_at_level=15)

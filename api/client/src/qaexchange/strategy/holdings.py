@@ -40,8 +40,8 @@ class Holdings:
 
     def still_has(self, sides: Iterable[Side], since: Bookmark) -> bool:
         """Return True if one of these saved sides still has its lots. During a roll, they may be in another month."""
-        held = {(month.rstrip(digits), direction) for month, direction in self.lots}
-        standing = {(month, direction) for month, direction in sides if (month.rstrip(digits), direction) in held}
+        held_sides = {(month.rstrip(digits), direction) for month, direction in self.lots}
+        standing = {(month, direction) for month, direction in sides if (month.rstrip(digits), direction) in held_sides}
         if not standing:
             return False
         later = []

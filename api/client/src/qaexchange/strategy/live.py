@@ -494,7 +494,7 @@ class Live:
         products = self._trader.products.values()
         if not self._follows_rolls or len(products) < 2:
             return self._follows_rolls
-        mains = {found.instrument_id for found in self._ask(self._client.instruments, main=True)}
+        mains = {contract.instrument_id for contract in self._ask(self._client.instruments, main=True)}
         return any(product.main.contract.instrument_id not in mains for product in products)
 
     @contextmanager
@@ -713,9 +713,9 @@ class Live:
 
     def _until_held_month(self, rolls: list[Roll]) -> list[Roll]:
         """Return the main contracts up to the first one in which the account has lots, or else all."""
-        held = {month for month, _ in +lots_by_side(self._ask(self._client.positions, self.account_id))}
+        held_months = {month for month, _ in +lots_by_side(self._ask(self._client.positions, self.account_id))}
         for place, (_, month) in enumerate(rolls):
-            if month in held:
+            if month in held_months:
                 return rolls[: place + 1]
         return rolls
 

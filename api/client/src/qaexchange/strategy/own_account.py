@@ -61,16 +61,16 @@ def _manual_lots(holdings: Holdings) -> Counter[Side]:
     """Return the lots that were opened by hand, as far as they can be traced. A manual close takes such lots first,
     and any other close takes them last.
     """
-    held = holdings.lots.copy()
-    trades = list(_trades_since_flat(reversed(holdings.trades), held, LOOKUPS_MAX))
+    held_lots = holdings.lots.copy()
+    trades = list(_trades_since_flat(reversed(holdings.trades), held_lots, LOOKUPS_MAX))
     is_manual = cache(lambda order_id: (order := holdings.order(order_id)) is not None and _is_manual(order))
     manual = Counter[Side]()
     for trade in reversed(trades):
         side, change = change_of(trade)
-        held[side] += change
+        held_lots[side] += change
         if _has_order(trade) and is_manual(trade.order_id):
             manual[side] += change
-        manual[side] = max(0, min(manual[side], held[side]))
+        manual[side] = max(0, min(manual[side], held_lots[side]))
     return +manual
 
 

@@ -227,13 +227,13 @@ class StopFile:
 
     def others(self) -> dict[str, Saved]:
         """Return the files of the other runs of this class in this account, by their marks."""
-        found = {}
+        saved_by_mark = {}
         with suppress(OSError):
             for path in sorted(self._folder.glob("*.json")):
                 mark = path.stem.removeprefix(self._prefix)
                 if mark not in (path.stem, self._marks.strategy) and (saved := self.peek(mark)):
-                    found[mark] = saved
-        return found
+                    saved_by_mark[mark] = saved
+        return saved_by_mark
 
     def siblings(self) -> Iterator[tuple[Path, Saved]]:
         """Yield the files of the same class and account that no live run has."""

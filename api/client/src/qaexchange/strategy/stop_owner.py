@@ -35,9 +35,9 @@ def lots_by_side(positions: Iterable[models.Position]) -> Counter[Side]:
     return lots
 
 
-def emptied_sides(held: Counter[Side], trades: Sequence[models.Trade]) -> set[Side]:
+def emptied_sides(held_lots: Counter[Side], trades: Sequence[models.Trade]) -> set[Side]:
     """Return the sides that were flat after one of the newest trades. Their current lots are another position."""
-    lots = held.copy()
+    lots = held_lots.copy()
     emptied = set()
     for trade in reversed(trades):
         side, change = change_of(trade)

@@ -64,9 +64,9 @@ def _describe_choice(file: StopFile, runs: Mapping[str, Saved], marks: Marks) ->
 
 def _check_not_second(file: StopFile, twin: str, marks: Marks, holdings: Holdings) -> None:
     """Refuse to pass for an edit of the unnamed run, if these parameters had a run of their own beside it."""
-    own = file.peek(marks.strategy)
+    own_saved = file.peek(marks.strategy)
     saved = file.peek(twin)
-    if own and saved and own.former_mark != twin and _is_unfinished(twin, saved, holdings):
+    if own_saved and saved and own_saved.former_mark != twin and _is_unfinished(twin, saved, holdings):
         raise StrategyError(
             "this strategy has two runs with lots or orders in this account. "
             f"Give this one a --name to resume it, or delete {file.path_of(twin)}"

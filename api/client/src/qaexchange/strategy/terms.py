@@ -54,9 +54,9 @@ class CurrentTerms:
         self._account_limit = 0  # the limits may have been raised
         self._value_limits.clear()
         with suppress(*READ_FAILURES, *retries.TRANSIENT):
-            for found in answer.result():
-                if watch := self._trader.watches.get(found.instrument_id):
-                    watch.contract = msgspec.convert(found, Contract, from_attributes=True)
+            for instrument in answer.result():
+                if watch := self._trader.watches.get(instrument.instrument_id):
+                    watch.contract = msgspec.convert(instrument, Contract, from_attributes=True)
 
     def renew_after(self, error: errors.ClientError, request: Request) -> bool:
         """Handle a rejection. Return True if the request has shrunk to a new limit, and must be sent again."""

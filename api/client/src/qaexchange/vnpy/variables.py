@@ -136,8 +136,8 @@ class Variables:
         """
         marks = host.marks
         files = dict(self._unnamed_files(host))
-        for wanted in (marks.former_parameters, _texts(self._parameters)):
-            matches = [path for path, parameters in files.items() if _texts(parameters) == wanted]
+        for parameter_texts in (marks.former_parameters, _texts(self._parameters)):
+            matches = [path for path, parameters in files.items() if _texts(parameters) == parameter_texts]
             if matches:
                 is_unnamed = marks.former == marks.unnamed
                 return [max(matches, key=lambda path: (path == self._path_for(host, "")) == is_unnamed)]
