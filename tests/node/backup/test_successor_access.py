@@ -100,6 +100,7 @@ async def test_an_unreadable_successor_is_reported(old, command, tmp_path):
     assert status == 0 and "WARNING: old-2fdefc (exchange" in reported and "could not be replayed" in reported
 
 
+@pytest.mark.integration
 async def test_a_key_that_was_revoked_after_a_real_rollback_stays_revoked(tmp_path, monkeypatch):
     async with running_exchange(tmp_path, monkeypatch, random.Random(1), size=1) as exchange:
         await exchange.apply(commands.CreateKey(ADA, "stolen", "stolen", digest("stolen"), 7))
