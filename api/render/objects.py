@@ -439,6 +439,7 @@ def equity_curve_body(account: Account, curve: EquityCurve) -> dict[str, Any]:
                 "balance": money(point.balance),
                 "daily_profit": money(point.profit),
                 "daily_profit_rate": earned(point.rate),
+                "drawdown_rate": earned(point.drawdown_rate),
             }
             for point in curve.points
         ],

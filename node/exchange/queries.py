@@ -366,6 +366,7 @@ class EquityPoint(NamedTuple):
     balance: int
     profit: int
     rate: int | None  # the day's return, scaled by returns.ONE; None without capital
+    drawdown_rate: int  # how far the compounded return is below its peak, scaled like `rate`
 
 
 class EquityCurve(NamedTuple):
@@ -402,7 +403,6 @@ def equity_curve(
     for day, growth in zip(days, growths, strict=True):
         profit = day.close_profit + day.position_profit - day.commission
         rate = growth - ONE if growth is not None else None
-        points.append(EquityPoint(day.trading_day, day.balance, profit, rate))
         profit_days += profit > 0
         loss_days += profit < 0
         total += profit
@@ -411,7 +411,9 @@ def equity_curve(
         if growth is not None:
             worth = half_even(worth * growth, ONE)
             peak = max(peak, worth)
-            drawdown_rate = max(drawdown_rate, half_even((peak - worth) * ONE, peak))
+        below_peak = half_even((peak - worth) * ONE, peak)
+        drawdown_rate = max(drawdown_rate, below_peak)
+        points.append(EquityPoint(day.trading_day, day.balance, profit, rate, below_peak))
     earning = any(growth is not None for growth in growths) or (not days and account.pre_balance > 0)
     return EquityCurve(
         points,

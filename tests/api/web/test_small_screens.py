@@ -44,6 +44,16 @@ def test_a_fill_gives_a_phone_one_toast_that_does_not_cover_buy(phone: Session) 
     assert not page.evaluate(TOAST_COVERS_BUY)
 
 
+def test_a_toast_leaves_the_contracts_name_visible(phone: Session) -> None:
+    page = phone.page
+    page.evaluate("scrollTo(0, 0)")
+    phone.buy(1, 70_000)
+    expect(page.locator(".notices")).to_contain_text("filled 1/1")
+    name, toasts = page.locator("main h1").bounding_box(), page.locator(".notices").bounding_box()
+    assert name["y"] + name["height"] <= toasts["y"]
+    assert not page.evaluate(TOAST_COVERS_BUY)
+
+
 def test_a_phone_shows_the_position_beside_the_ticket_and_keeps_its_frame_in_place(phone: Session) -> None:
     page = phone.page
     page.locator("#bell").dblclick()  # marks all as read

@@ -11,23 +11,12 @@ import { Page, Pairs, LoadingPage } from '../parts/Layout'
 import { EquityLine, Line } from '../parts/Line'
 import { List } from '../parts/List'
 
-/** Return each day's drawdown as a fraction of the peak. It compounds daily returns, so deposits and withdrawals do not count. */
-function drawdowns(points: EquityCurve['points']): number[] {
-  let [worth, peak] = [1, 1]
-  return points.map((one) => {
-    worth *= 1 + (one.daily_profit_rate ?? 0)
-    peak = Math.max(peak, worth)
-    return Number((worth / peak - 1).toFixed(8))
-  })
-}
-
 export default function Curve() {
   const id = account.value?.account_id
   const { data, error } = useSettledQuery<EquityCurve>(id && `/api/account/${id}/equity-curve`)
   if (!data) return <LoadingPage title="curve" error={error} />
   const { points, statistics: sums } = data
-  const drawdown = drawdowns(points)
-  const days = points.map((one, i) => ({ ...one, drawdown: drawdown[i]! })).reverse()
+  const days = points.map((day) => ({ ...day, drawdown: day.drawdown_rate && -day.drawdown_rate }))
   return (
     <Page title="curve" about={accountTitle(id)}>
       <p class="dim">{t('aboutCurve')}</p>
@@ -54,7 +43,7 @@ export default function Curve() {
             label={t('drawdown')}
             points={[
               { at: t('curveStart'), value: 0 },
-              ...points.map((day, i) => ({ at: day.date, value: drawdown[i]! })),
+              ...days.map((day) => ({ at: day.date, value: day.drawdown ?? 0 })),
             ]}
             leastStep={0.0001}
             show={percent}
@@ -62,7 +51,7 @@ export default function Curve() {
           />
           <List<(typeof days)[number]>
             name="days"
-            rows={days}
+            rows={days.toReversed()}
             id={(one) => one.date}
             columns={[
               {

@@ -10,7 +10,7 @@ import {
 import type { ComponentChildren, RefObject } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Instrument, Trade } from '../core/api'
-import { priceLabels } from '../core/axis'
+import { mergeMarks, priceLabels } from '../core/axis'
 import { barFeed, PAGE, type Candle } from '../core/bars'
 import { drawings, type Drawings } from '../core/drawings'
 import { decimals, formatTime, integer, price } from '../core/format'
@@ -22,7 +22,6 @@ export { Intraday } from './Intraday'
 
 const ON_PRICES = new Set<string>(['MA', 'EMA', 'BOLL'])
 const TICKS_MIN = 6 // of the price axis, so that a flat market has labels too
-const MARK = { width: 26, height: 13 } // of a fill, in pixels
 
 registerIndicator({
   name: 'OI',
@@ -41,22 +40,16 @@ registerOverlay<(scale: Scale) => void>({
     return []
   },
 })
-// The user's fills. Those of one side that would overprint each other share a mark.
 registerOverlay<Trade[]>({
   name: 'fills',
   totalStep: 2,
   createPointFigures: ({ coordinates, overlay }) => {
-    const marks: { x: number; y: number; buys: boolean; lots: number }[] = []
-    for (const [index, { x, y }] of coordinates.entries()) {
-      const { direction, volume } = overlay.extendData[index]!
-      const buys = direction === 'BUY'
-      const near = marks.find(
-        (mark) => mark.buys === buys && Math.abs(mark.x - x) < MARK.width && Math.abs(mark.y - y) < MARK.height,
-      )
-      if (near) near.lots += volume
-      else marks.push({ x, y, buys, lots: volume })
-    }
-    return marks.map(({ x, y, buys, lots }) => ({
+    const fills = overlay.extendData.map(({ direction, volume }, index) => ({
+      ...coordinates[index]!,
+      buys: direction === 'BUY',
+      lots: volume,
+    }))
+    return mergeMarks(fills).map(({ x, y, buys, lots }) => ({
       type: 'text',
       ignoreEvent: true,
       attrs: {

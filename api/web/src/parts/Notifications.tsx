@@ -21,17 +21,19 @@ const MARGIN_CALL_LEVELS = ['high', 'critical', 'liquidation']
 const Text = ({ one }: { one: Notification }) =>
   one.link ? <a href={one.link}>{inLanguage(one.text)}</a> : <span>{inLanguage(one.text)}</span>
 
-/** Return true if the page is narrow, and Buy and Sell are in the lower half of the window, where toasts would cover them. */
-function buttonsAreLow(): boolean {
-  const buy = document.querySelector('.ticket .buy')?.getBoundingClientRect()
-  return buy !== undefined && matchMedia('(width < 1080px)').matches && buy.top + buy.bottom > innerHeight
+/** Return the toasts' top if the page is narrow, and they would cover Buy and Sell. It is below the contract's name. */
+function raisedTop(): number | undefined {
+  const boxOf = (selector: string) => document.querySelector(selector)?.getBoundingClientRect()
+  const buy = boxOf('.ticket .buy')
+  if (!buy || !matchMedia('(width < 1080px)').matches || buy.top + buy.bottom <= innerHeight) return undefined
+  return Math.max(0, boxOf('header')!.bottom, boxOf('main h1')?.bottom ?? 0) + 4
 }
 
 export function Toasts() {
-  const [above, setAbove] = useState(false)
+  const [top, setTop] = useState<number>()
   useLayoutEffect(() => {
     if (!toasts.value.length) return
-    const place = () => setAbove(buttonsAreLow())
+    const place = () => setTop(raisedTop())
     const size = new ResizeObserver(place) // also when the terminal opens
     place()
     size.observe(document.body)
@@ -42,7 +44,7 @@ export function Toasts() {
     }
   }, [toasts.value])
   return (
-    <div class={above ? 'notices above' : 'notices'} role="status">
+    <div class="notices" style={top ? { top: `${top}px`, bottom: 'auto' } : {}} role="status">
       {toasts.value.map((one) => (
         <p key={one.id} class={one.isError ? 'wrong' : ''}>
           <Text one={one} />{' '}

@@ -135,7 +135,13 @@ async def test_a_day_is_settled_and_every_account_has_its_statement(node: Node, 
         assert statement["balance"] == 10_001_965
         curve = await data_of(http, f"/api/account/{hers}/equity-curve")
         assert curve["points"] == [
-            {"date": today, "balance": 10_001_965, "daily_profit": 1_965, "daily_profit_rate": Decimal("0.0002")}
+            {
+                "date": today,
+                "balance": 10_001_965,
+                "daily_profit": 1_965,
+                "daily_profit_rate": Decimal("0.0002"),
+                "drawdown_rate": 0,
+            }
         ]
         assert (curve["statistics"]["win_rate"], curve["statistics"]["max_drawdown"]) == (1, 0)
         assert (await data_of(http, f"/api/account/{hers}/transactions"))["records"][0]["amount"] == 10_000_000

@@ -64,6 +64,7 @@ def test_a_days_return_is_time_weighted() -> None:
     assert [point.rate for point in curve.points] == [parts(day) for day in days]
     assert curve.rate == pytest.approx(parts(Fraction(1_155, 1_000) * Fraction(9, 10) - 1), abs=2)
     assert curve.drawdown_rate == parts(Fraction(1, 10))
+    assert [point.drawdown_rate for point in curve.points] == [0, parts(Fraction(1, 10))]
     assert (curve.profit, curve.drawdown) == (10_000 * YUAN, 50_000 * YUAN)
 
 

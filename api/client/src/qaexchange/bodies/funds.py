@@ -116,6 +116,7 @@ class EquityPoint(msgspec.Struct):
     balance: Decimal
     daily_profit: Decimal
     daily_profit_rate: Decimal | None  # the day's profit as a fraction
+    drawdown_rate: Decimal | None = None  # how far the compounded return is below its peak, as a fraction
 
 
 class EquityStatistics(msgspec.Struct):

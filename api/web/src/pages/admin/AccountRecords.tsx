@@ -58,7 +58,7 @@ export function AccountTrades({ id }: { id: string }) {
   const columns: Column<Trade>[] = [
     ...TRADES,
     { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
-    personColumn('counterparty', (o) => other(o) ?? null),
+    { ...personColumn<Trade>('counterparty', (o) => other(o) ?? null), rank: 2 },
   ]
   return (
     <List

@@ -7,7 +7,7 @@ import { instruments, loadAllInstruments } from '../../core/instruments'
 import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
 import { Page, Panel } from '../../parts/Layout'
-import { List } from '../../parts/List'
+import { List, type Column } from '../../parts/List'
 import { ORDERS, tickOf } from '../../parts/AccountTables'
 import { useBustLink } from './AccountRecords'
 import { personColumn } from './People'
@@ -15,7 +15,10 @@ import { personColumn } from './People'
 const PAGE_SIZE = 12
 const REFETCH_MS = 3_000 // minimum interval between history queries
 
-const ACCOUNT = personColumn<Order>('account', (o) => o.account_id)
+const ORDER_COLUMNS: Column<Order>[] = [
+  personColumn('account', (o) => o.account_id),
+  ...ORDERS.map((column) => (column.title === 'filledLots' ? { ...column, rank: 2 as const } : column)),
+]
 
 export default function Market() {
   const id = route.value.query.get('instrument') ?? ''
@@ -84,7 +87,7 @@ export default function Market() {
           rows={orders.data?.orders}
           total={orders.data?.total ?? 0}
           error={orders.error}
-          columns={[ACCOUNT, ...ORDERS]}
+          columns={ORDER_COLUMNS}
           id={(one) => one.order_id}
         />
       </Panel>
@@ -98,7 +101,7 @@ export default function Market() {
             total={trades.data?.total ?? 0}
             id={(one) => one.trade_id + one.instrument_id}
             columns={[
-              { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment') },
+              { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment'), rank: 2 },
               { title: 'instrument', of: (o) => o.instrument_id },
               { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
               { title: 'volume', of: (o) => o.volume },

@@ -1,7 +1,6 @@
 /** A report's chart of bars and trades. It is SVG, because a class has hundreds of them and they must print. */
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Trade } from '../../core/api'
-import { priceLabels } from '../../core/axis'
+import { mergeMarks, priceLabels } from '../../core/axis'
 import type { Candle } from '../../core/bars'
 import { formatTime, price } from '../../core/format'
 import { PERIOD_NAMES_ZH } from '../../core/periods'
@@ -17,29 +16,6 @@ const MARGIN = 24 // for the marks of the highest and lowest trades
 const BAR_MAX = 16
 const TIME_LABEL = 130 // least distance between two labels
 const TICKS_MIN = 6 // of the price axis, so that a flat market has labels too
-
-interface Mark {
-  at: number // the bar's index
-  buys: boolean
-  lots: number
-  price: number // the average
-}
-
-/** Add up the buys and the sells of each bar. Marks for single trades would hide each other. */
-function marksOf(bars: Candle[], trades: Trade[]): Mark[] {
-  const marks = new Map<string, Mark>()
-  for (const trade of trades) {
-    const at = Math.max(
-      0,
-      bars.findLastIndex((bar) => bar.timestamp <= trade.trade_time_ns / 1e6),
-    )
-    const key = `${at} ${trade.direction}`
-    const known = marks.get(key) ?? { at, buys: trade.direction === 'BUY', lots: 0, price: 0 }
-    const lots = known.lots + trade.volume
-    marks.set(key, { ...known, lots, price: (known.price * known.lots + trade.price * trade.volume) / lots })
-  }
-  return [...marks.values()]
-}
 
 export function TradeChart({ chart }: { chart: ChartData }) {
   const box = useRef<HTMLDivElement>(null)
@@ -68,8 +44,7 @@ export function TradeChart({ chart }: { chart: ChartData }) {
 
 function Plot({ chart, bars, width }: { chart: ChartData; bars: Candle[]; width: number }) {
   const { instrument_id, price_tick: tick } = chart.instrument
-  const marks = marksOf(bars, chart.trades)
-  const prices = [...bars.flatMap((bar) => [bar.low, bar.high]), ...marks.map((mark) => mark.price)]
+  const prices = [...bars.flatMap((bar) => [bar.low, bar.high]), ...new Set(chart.trades.map((trade) => trade.price))]
   const low = Math.min(...prices)
   const high = Math.max(...prices)
   const span = (Math.max(high - low, TICKS_MIN * tick) * HEIGHT) / (HEIGHT - 2 * MARGIN)
@@ -78,6 +53,10 @@ function Plot({ chart, bars, width }: { chart: ChartData; bars: Candle[]; width:
   const step = Math.min(BAR_MAX, (right - BAR_MAX) / bars.length)
   const x = (at: number) => +(right - BAR_MAX / 2 - (bars.length - at - 0.5) * step).toFixed(1)
   const y = (value: number) => +(((top - value) / span) * HEIGHT).toFixed(1)
+  const fills = chart.trades.map((trade) => {
+    const at = bars.findLastIndex((bar) => bar.timestamp <= trade.trade_time_ns / 1e6)
+    return { x: x(Math.max(0, at)), y: y(trade.price), buys: trade.direction === 'BUY', lots: trade.volume }
+  })
   const candles = (rising: boolean) => {
     const chosen = [...bars.entries()].filter(([, bar]) => bar.close >= bar.open === rising)
     const wicks = chosen.map(([at, bar]) => `M${x(at)} ${y(bar.high)}V${y(bar.low)}`)
@@ -117,8 +96,8 @@ function Plot({ chart, bars, width }: { chart: ChartData; bars: Candle[]; width:
       )}
       {candles(true)}
       {candles(false)}
-      {marks.map(({ at, buys, lots, price: average }) => (
-        <text key={`${at} ${buys}`} class="mark" x={x(at) - 5} y={y(average) + (buys ? 12 : -3)}>
+      {mergeMarks(fills).map(({ x, y, buys, lots }) => (
+        <text key={`${x} ${y} ${buys}`} class="mark" x={x - 5} y={y + (buys ? 12 : -3)}>
           {`${buys ? '▲' : '▼'}${lots}`}
         </text>
       ))}
