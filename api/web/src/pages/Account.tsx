@@ -11,7 +11,7 @@ import { language, t, type Word } from '../core/words'
 import { accountTitle, ownContests } from '../parts/ContestBar'
 import { moneyColumn } from '../parts/columns'
 import { Form, type Values } from '../parts/Form'
-import { Page, Pairs, Panel } from '../parts/Layout'
+import { Page, Pairs, Panel, profitPair } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 
 interface Bank {
@@ -82,8 +82,8 @@ export default function Account() {
             ['preBalance', money(now.pre_balance)],
             ['deposited', money(now.deposit)],
             ['withdrawn', money(now.withdraw)],
-            ['closeProfitMarked', signed(money(now.close_profit), now.close_profit), trend(now.close_profit)],
-            ['positionProfit', signed(money(now.position_profit), now.position_profit), trend(now.position_profit)],
+            profitPair('closeProfitMarked', now.close_profit),
+            profitPair('positionProfit', now.position_profit),
             ['fee', money(now.commission)],
             ['riskRatio', percent(now.risk), now.risk > 0.8 ? 'wrong' : ''],
           ]}

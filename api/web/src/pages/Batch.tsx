@@ -10,6 +10,7 @@ import { privateSignal } from '../core/storage'
 import { base64, describe } from '../core/tables'
 import { confirmAbove } from '../core/ticket'
 import { orderSide, t } from '../core/words'
+import { Button } from '../parts/Button'
 import { ActionOutput, useAction } from '../parts/Action'
 import { accountTitle } from '../parts/ContestBar'
 import { Page } from '../parts/Layout'
@@ -94,14 +95,11 @@ export default function Batch() {
           {t('file')}
           {typeof source !== 'string' && `: ${source.name}`}
         </button>
-        <button
-          type="button"
-          class="quiet"
+        <Button
+          label={action.busy ? 'working' : 'preview'}
           disabled={action.busy || !source}
           onClick={() => action.run(() => preview([]))}
-        >
-          {t(action.busy ? 'working' : 'preview')}
-        </button>
+        />
         <button
           type="button"
           class="main"
@@ -110,11 +108,7 @@ export default function Batch() {
         >
           {t('sendAll')}
         </button>
-        {sentRows(id).length > 0 && (
-          <button type="button" class="quiet" disabled={action.busy} onClick={startAnew}>
-            {t('newBatch')}
-          </button>
-        )}
+        {sentRows(id).length > 0 && <Button label="newBatch" disabled={action.busy} onClick={startAnew} />}
         <ActionOutput {...action} />
       </div>
       {table && table.problems.length + table.warnings.length > 0 && (

@@ -1,13 +1,13 @@
 /** Daily equity and drawdown of an account. */
 import type { EquityCurve } from '../core/api'
-import { money, percent, trend, signed } from '../core/format'
+import { money, percent } from '../core/format'
 import { href } from '../core/route'
 import { useSettledQuery } from '../core/settled'
 import { account } from '../core/state'
 import { t } from '../core/words'
 import { accountTitle } from '../parts/ContestBar'
 import { moneyColumn, profitColumn, returnColumn } from '../parts/columns'
-import { Page, Pairs, LoadingPage } from '../parts/Layout'
+import { Page, Pairs, LoadingPage, profitPair } from '../parts/Layout'
 import { EquityLine, Line } from '../parts/Line'
 import { List } from '../parts/List'
 
@@ -25,12 +25,8 @@ export default function Curve() {
         <>
           <Pairs
             of={[
-              ['totalProfit', signed(money(sums.total_profit), sums.total_profit), trend(sums.total_profit)],
-              [
-                'totalReturn',
-                signed(percent(sums.total_profit_rate), sums.total_profit_rate ?? 0),
-                trend(sums.total_profit_rate),
-              ],
+              profitPair('totalProfit', sums.total_profit),
+              profitPair('totalReturn', sums.total_profit_rate, percent),
               ['maxDrawdown', money(sums.max_drawdown)],
               ['maxDrawdownRate', percent(sums.max_drawdown_rate)],
               ['profitDays', sums.profit_days],

@@ -6,6 +6,7 @@ import { me } from '../core/state'
 import { demoLoginOf, forgetDemoLogin } from '../core/storage'
 import { confirmAbove, throughTicks } from '../core/ticket'
 import { t, type Word } from '../core/words'
+import { Button } from '../parts/Button'
 import { Form, type Values } from '../parts/Form'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { Keys, Sessions } from '../parts/Credentials'
@@ -103,9 +104,7 @@ export default function Settings() {
         <Panel title="activeSessions" wide>
           <Sessions />
           <p class="dim">{t('aboutLogout')}</p>
-          <button type="button" class="quiet" onClick={() => runAction(everywhere)}>
-            {t('logoutEverywhere')}
-          </button>
+          <Button label="logoutEverywhere" onClick={() => runAction(everywhere)} />
         </Panel>
         {user?.second_factor !== 'missing' && <Keys />}
       </div>

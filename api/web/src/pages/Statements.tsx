@@ -1,15 +1,16 @@
 /** Printable settlement statements. */
 import { useState } from 'preact/hooks'
 import type { EquityCurve, StatementPosition, StatementText, StatementTrade } from '../core/api'
-import { formatTime, money, percent, trend, signed } from '../core/format'
+import { formatTime, money, percent, signed } from '../core/format'
 import { go } from '../core/route'
 import { save } from '../core/session'
 import { useSettledQuery } from '../core/settled'
 import { account, me, priceIn } from '../core/state'
 import { orderSide, t } from '../core/words'
+import { Button } from '../parts/Button'
 import { accountTitle } from '../parts/ContestBar'
 import { POSITION_SIDE, moneyColumn } from '../parts/columns'
-import { Choice, Page, Pairs, Panel, Loading, LoadingPage } from '../parts/Layout'
+import { Choice, Page, Pairs, Panel, Loading, LoadingPage, profitPair } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { Paper } from '../parts/Paper'
 
@@ -64,9 +65,7 @@ export default function Statements({ path }: { path: string[] }) {
               <option key={one}>{one}</option>
             ))}
           </select>
-          <button type="button" class="quiet" disabled={!day} onClick={() => print()}>
-            {t('print')}
-          </button>
+          <Button label="print" disabled={!day} onClick={() => print()} />
         </span>
       }
     >
@@ -125,9 +124,7 @@ function AsText({ statement: { account_id, trading_day, text } }: { statement: S
   return (
     <article class="statement">
       <div class="tools">
-        <button type="button" class="quiet" onClick={download}>
-          {t('downloadText')}
-        </button>
+        <Button label="downloadText" onClick={download} />
       </div>
       <pre tabIndex={0} role="region" aria-label={t('statement')}>
         {text
@@ -142,7 +139,6 @@ function AsTables({ statement, owner }: { statement: StatementText; owner: strin
   const { account_id: id, trading_day: day, positions, trades, order_fees, bust_adjustment } = statement
   const data = statement.summary
   if (!data) return <AsText statement={statement} /> // the node has not been upgraded yet
-  const tone = (value: number) => [signed(money(value), value), trend(value)] as const
   return (
     <article class="statement">
       <p class="on-screen">
@@ -153,8 +149,8 @@ function AsTables({ statement, owner }: { statement: StatementText; owner: strin
           ['preBalance', money(data.pre_balance)],
           ['deposited', money(data.deposit)],
           ['withdrawn', money(data.withdraw)],
-          ['closeProfitMarked', ...tone(data.close_profit)],
-          ['positionProfit', ...tone(data.position_profit)],
+          profitPair('closeProfitMarked', data.close_profit),
+          profitPair('positionProfit', data.position_profit),
           ['fee', money(data.commission)],
           ['balance', money(data.balance)],
           ['margin', money(data.margin)],

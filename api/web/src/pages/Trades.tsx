@@ -1,10 +1,10 @@
 /** Trades of an account, with summary statistics. */
 import type { Trade, TradeStatistics } from '../core/api'
 import { useDebouncedChange, useQuery, usePages } from '../core/queries'
-import { money, percent, trend, signed, integer } from '../core/format'
+import { money, percent, integer } from '../core/format'
 import { account, trades } from '../core/state'
 import { accountTitle } from '../parts/ContestBar'
-import { Page, Pairs } from '../parts/Layout'
+import { Page, Pairs, profitPair } from '../parts/Layout'
 import { List } from '../parts/List'
 import { TRADES } from '../parts/AccountTables'
 import { ExportAll } from '../parts/ExportAll'
@@ -34,7 +34,7 @@ export default function AllTrades() {
             ['volume', integer(sums.total_volume)],
             ['turnover', money(sums.total_turnover)],
             ['fee', money(sums.total_commission)],
-            ['closeProfitByTrade', signed(money(sums.total_profit), sums.total_profit), trend(sums.total_profit)],
+            profitPair('closeProfitByTrade', sums.total_profit),
             ['winRate', percent(sums.win_rate)],
             ['profitFactor', sums.profit_factor?.toFixed(2)],
             ['maxProfit', money(sums.max_profit), 'up'],

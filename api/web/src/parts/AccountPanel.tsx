@@ -7,6 +7,7 @@ import { account, funds, hasPermission, heldPositions, orders, ready, trades, wo
 import { privateSignal, preference, demoLoginOf } from '../core/storage'
 import { picked } from '../core/ticket'
 import { t, type Word } from '../core/words'
+import { Button } from './Button'
 import { CancelAll, CloseAll, Orders, Positions, RECENT_TRADES, sides } from './AccountTables'
 import { Conditionals } from './Conditionals'
 import { List } from './List'
@@ -156,9 +157,7 @@ function Guide({ hidden }: { hidden: boolean }) {
           </p>
         )}
         <a href="#/words">{t('glossary')}</a>
-        <button type="button" class="quiet" onClick={() => (guided.value = true)}>
-          {t('gotIt')}
-        </button>
+        <Button label="gotIt" onClick={() => (guided.value = true)} />
       </div>
       <ol>
         <li class={picked.value ? 'done' : ''}>{t('stepPrice')}</li>

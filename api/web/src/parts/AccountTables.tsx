@@ -18,6 +18,7 @@ import {
   reversePosition,
 } from '../core/trading'
 import { inLanguage, orderSide, t, type Word } from '../core/words'
+import { Button } from './Button'
 import { bracketTarget, describeLegs } from './BracketDialog'
 import { POSITION_SIDE, moneyColumn, profitColumn } from './columns'
 import { List, type Column } from './List'
@@ -92,9 +93,7 @@ export function Orders({
             }}
           />
         )}
-        <button type="button" class="quiet" onClick={() => runAction(() => cancelOrders([order]))}>
-          {t('cancel')}
-        </button>
+        <Button label="cancel" onClick={() => runAction(() => cancelOrders([order]))} />
       </span>
     )
   return <List name={name} rows={rows} columns={ORDERS} id={(o) => o.order_id} actions={end} small={small} {...rest} />
@@ -235,35 +234,23 @@ function PositionActions({ one }: { one: Side }) {
         }}
       />
       <NumberInput value={lots} set={setLots} aria-label={`${t('volume')} ${position.instrument_id}`} />
-      <button
-        type="button"
-        class="quiet"
-        onClick={withLots((lots) => runTrade(() => closePosition(position, side, lots)))}
-      >
-        {t('close')}
-      </button>
-      <button
-        type="button"
-        class="quiet"
+      <Button label="close" onClick={withLots((lots) => runTrade(() => closePosition(position, side, lots)))} />
+      <Button
+        label="reverse"
         onClick={withLots(
           (lots) =>
             confirm(t(side === 'long' ? 'confirmReverseLong' : 'confirmReverseShort', lots, position.instrument_id)) &&
             runTrade(() => reversePosition(position, side, lots)),
         )}
-      >
-        {t('reverse')}
-      </button>
-      <button
-        type="button"
-        class="quiet"
+      />
+      <Button
+        label="lock"
         onClick={withLots(
           (lots) =>
             confirm(t('confirmLock', lots, position.instrument_id)) &&
             runTrade(() => lockPosition(position, side, lots)),
         )}
-      >
-        {t('lock')}
-      </button>
+      />
     </span>
   )
 }

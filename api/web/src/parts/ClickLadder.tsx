@@ -7,6 +7,7 @@ import { lastPrice } from '../core/state'
 import { offset, send, volume } from '../core/ticket'
 import { cancelOrders, roundToTick, type Direction } from '../core/trading'
 import { t } from '../core/words'
+import { Button } from './Button'
 import { useBook } from './Ladder'
 
 const TICKS = 30 // rows on each side of the centre
@@ -59,9 +60,7 @@ export function ClickLadder({ instrument, orders }: { instrument: Instrument; or
     <>
       <p class="rungs-head">
         <span class="up">{t('buy')}</span>
-        <button type="button" class="quiet" onClick={() => setCentre({ price: last })}>
-          {t('centreLadder')}
-        </button>
+        <Button label="centreLadder" onClick={() => setCentre({ price: last })} />
         <span class="down">{t('sell')}</span>
       </p>
       <div ref={box} class="rungs" role="group" tabIndex={0} aria-label={t('priceLadder')}>

@@ -10,6 +10,7 @@ import { call } from '../core/session'
 import { account, lastPrice, priceIn } from '../core/state'
 import { roundToTick } from '../core/trading'
 import { inLanguage, t, type Word } from '../core/words'
+import { Button } from './Button'
 import { Form, type Values } from './Form'
 import { List } from './List'
 import { CONDITIONALS } from './AccountTables'
@@ -52,12 +53,8 @@ export function Conditionals({
   const end = (one: Conditional) =>
     one.status === 'PENDING' && (
       <span class="part">
-        <button type="button" class="quiet" onClick={() => choose(one)}>
-          {t('amend')}
-        </button>
-        <button type="button" class="quiet" onClick={() => runAction(() => cancelConditional(one))}>
-          {t('cancel')}
-        </button>
+        <Button label="amend" onClick={() => choose(one)} />
+        <Button label="cancel" onClick={() => runAction(() => cancelConditional(one))} />
       </span>
     )
   const change = async (values: Values) => {
@@ -118,9 +115,7 @@ export function Conditionals({
         >
           <p class="ends">
             {chosen.conditional_order_id} {chosen.instrument_id}{' '}
-            <button type="button" class="quiet" onClick={() => choose(undefined)}>
-              {t('create')}
-            </button>
+            <Button label="create" onClick={() => choose(undefined)} />
           </p>
         </Form>
       ) : (

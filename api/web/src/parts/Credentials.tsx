@@ -6,6 +6,7 @@ import { formatTime } from '../core/format'
 import { call } from '../core/session'
 import { me } from '../core/state'
 import { t, type Word } from '../core/words'
+import { Button } from './Button'
 import { Form, type Values } from './Form'
 import { Panel } from './Layout'
 import { List } from './List'
@@ -43,19 +44,10 @@ export function Sessions({ owner = '/api/auth' }: { owner?: string }) {
           ),
         },
         { title: 'client', of: (o) => (o.key_id ? `${o.client} (key ${o.key_id})` : o.client), rank: 2 },
-        {
-          title: 'actions',
-          of: () => '',
-          show: (o) =>
-            o.current ? (
-              t('currentSession')
-            ) : (
-              <button type="button" class="quiet" onClick={() => runAction(() => end(o))}>
-                {t('endSession')}
-              </button>
-            ),
-        },
       ]}
+      actions={(o) =>
+        o.current ? t('currentSession') : <Button label="endSession" onClick={() => runAction(() => end(o))} />
+      }
     />
   )
 }
@@ -73,16 +65,8 @@ function KeyList({ keys, error, end }: { keys: Key[] | undefined; error: string;
         { title: 'permissions', of: (o) => o.scopes.map((one) => t(one as Word)).join(', ') },
         { title: 'until', of: (o) => (o.expires_at_ns ? formatTime(o.expires_at_ns, 'moment') : '–') },
         { title: 'address', of: (o) => o.addresses.join(', ') || t('all'), rank: 2 },
-        {
-          title: 'actions',
-          of: () => '',
-          show: (o) => (
-            <button type="button" class="quiet" onClick={() => runAction(() => end(o))}>
-              {t('revoke')}
-            </button>
-          ),
-        },
       ]}
+      actions={(o) => <Button label="revoke" onClick={() => runAction(() => end(o))} />}
     />
   )
 }

@@ -1,6 +1,7 @@
 /** Layout components of all pages except the terminal. */
 import type { ComponentChildren } from 'preact'
 import { useEffect } from 'preact/hooks'
+import { money, signed, trend } from '../core/format'
 import { t, type Word } from '../core/words'
 import { lastResult } from '../core/results'
 
@@ -70,6 +71,13 @@ export function Panel({
 }
 
 export type Pair = readonly [name: Word, value: ComponentChildren, tone?: string]
+
+/** Return the pair of a gain or loss, with its sign and colour. */
+export const profitPair = (name: Word, value: number | null, format = money): Pair => [
+  name,
+  signed(format(value), value ?? 0),
+  trend(value),
+]
 
 /** Label and value pairs in a responsive grid. */
 export function Pairs({ of }: { of: readonly Pair[] }) {

@@ -11,6 +11,7 @@ import { t, type Word } from '../core/words'
 import { mayCloseMarket } from '../pages/admin/marketControl'
 import { personColumn } from '../pages/admin/People'
 import { moneyColumn, profitColumn } from './columns'
+import { Button } from './Button'
 import { Loading, Pairs, Panel } from './Layout'
 import { List } from './List'
 
@@ -90,14 +91,7 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
     }
   }, [inputs, requested])
   return (
-    <Panel
-      title="preview"
-      tools={
-        <button type="button" class="quiet" onClick={() => request(requested + 1)}>
-          {t('refreshPreview')}
-        </button>
-      }
-    >
+    <Panel title="preview" tools={<Button label="refreshPreview" onClick={() => request(requested + 1)} />}>
       {!preview ? (
         <Loading error={error} />
       ) : (

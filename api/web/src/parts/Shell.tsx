@@ -23,6 +23,7 @@ import {
   selectAccount,
 } from '../core/state'
 import { language, t, type Word } from '../core/words'
+import { Button } from './Button'
 import { BracketDialog } from './BracketDialog'
 import { consoleGroups } from './consolePages'
 import { ContestBar, ownContests } from './ContestBar'
@@ -209,9 +210,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
               <a href="#/me" onClick={closeMenu}>
                 {t('settings')}
               </a>
-              <button type="button" class="quiet" onClick={leave}>
-                {t('logout')}
-              </button>
+              <Button label="logout" onClick={leave} />
             </div>
           </details>
         )}
@@ -322,24 +321,18 @@ export function Appearance() {
       >
         {language.value === 'zh' ? 'English' : '中文'}
       </button>
-      <button
-        type="button"
-        class="quiet"
+      <Button
+        label={theme.value === 'dark' ? 'light' : 'dark'}
         onClick={() => {
           theme.value = theme.value === 'dark' ? 'light' : 'dark'
         }}
-      >
-        {t(theme.value === 'dark' ? 'light' : 'dark')}
-      </button>
-      <button
-        type="button"
-        class="quiet"
+      />
+      <Button
+        label={up.value === 'red' ? 'greenUp' : 'redUp'}
         onClick={() => {
           up.value = up.value === 'red' ? 'green' : 'red'
         }}
-      >
-        {t(up.value === 'red' ? 'greenUp' : 'redUp')}
-      </button>
+      />
     </div>
   )
 }

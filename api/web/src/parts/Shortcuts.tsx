@@ -31,6 +31,7 @@ import {
 } from '../core/ticket'
 import { cancelAll } from '../core/trading'
 import { t } from '../core/words'
+import { Button } from './Button'
 import { OneKeySwitch } from './Ticket'
 
 const after = <T,>(all: readonly T[], one: unknown): T => all[(all.indexOf(one as T) + 1) % all.length]!
@@ -128,16 +129,13 @@ function KeyDialog({ close }: { close: () => void }) {
         </tbody>
       </table>
       <div class="ends">
-        <button
-          type="button"
-          class="quiet"
+        <Button
+          label="resetDefaults"
           onClick={() => {
             for (const action of Object.keys(ACTIONS) as Action[]) rebind(action, undefined)
             setRebinding(undefined)
           }}
-        >
-          {t('resetDefaults')}
-        </button>
+        />
         <button type="button" class="main" onClick={close}>
           {t('closeDialog')}
         </button>

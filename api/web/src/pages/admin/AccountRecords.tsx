@@ -6,6 +6,7 @@ import { usePages, useQuery } from '../../core/queries'
 import { useSettledQuery } from '../../core/settled'
 import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
+import { Button } from '../../parts/Button'
 import { sides, tickOf, TRADES, type Side } from '../../parts/AccountTables'
 import { POSITION_SIDE, moneyColumn, profitColumn } from '../../parts/columns'
 import { Loading } from '../../parts/Layout'
@@ -110,9 +111,7 @@ export function AccountStatements({ id, owner }: { id: string; owner: string }) 
             <option key={one}>{one}</option>
           ))}
         </select>
-        <button type="button" class="quiet" onClick={() => print()}>
-          {t('print')}
-        </button>
+        <Button label="print" onClick={() => print()} />
       </div>
       <StatementOfDay key={day} id={id} day={day} owner={owner} />
     </>

@@ -7,6 +7,7 @@ import { runAction } from '../../core/results'
 import { call } from '../../core/session'
 import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
+import { Button } from '../../parts/Button'
 import { Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { nameOf, personColumn } from './People'
@@ -39,11 +40,7 @@ export function Debtors({ fund, changed }: Props) {
       changed()
     })
   }
-  const coverButton = (debtor: Debtor) => (
-    <button type="button" class="quiet" onClick={() => cover(debtor)}>
-      {t('cover')}
-    </button>
-  )
+  const coverButton = (debtor: Debtor) => <Button label="cover" onClick={() => cover(debtor)} />
   return (
     <Panel title="debtors" wide>
       <p class="wrong">

@@ -5,6 +5,7 @@ import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
+import { Button } from '../../parts/Button'
 import { Form } from '../../parts/Form'
 import { Page, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -18,6 +19,10 @@ export default function Publish() {
     '/api/announcements?only_active=false&page_size=100',
     5_000,
   )
+  const withdraw = async ({ announcement_id }: Announcement) => {
+    await call('DELETE', `/admin/announcements/${announcement_id}`)
+    refetch()
+  }
   return (
     <Page title="publish">
       <Panel wide>
@@ -55,20 +60,7 @@ export default function Publish() {
           { title: 'status', of: (o) => t(o.is_active ? 'active' : 'ended') },
         ]}
         actions={(one) =>
-          one.is_active && (
-            <button
-              type="button"
-              class="quiet"
-              onClick={() =>
-                runAction(async () => {
-                  await call('DELETE', `/admin/announcements/${one.announcement_id}`)
-                  refetch()
-                })
-              }
-            >
-              {t('withdrawAnnouncement')}
-            </button>
-          )
+          one.is_active && <Button label="withdrawAnnouncement" onClick={() => runAction(() => withdraw(one))} />
         }
       />
     </Page>

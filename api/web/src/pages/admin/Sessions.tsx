@@ -103,7 +103,6 @@ export default function Sessions() {
       await change()
       refetch()
       reload()
-      return t('done')
     })
   const names = [...new Set(day?.calendars.flatMap((one) => [one.exchange_id, one.calendar_id]) ?? [])]
   return (

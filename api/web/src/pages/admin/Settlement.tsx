@@ -6,6 +6,7 @@ import { formatTime, integer, money, price } from '../../core/format'
 import { nameOfId, placeOfId } from '../../core/productNames'
 import { call } from '../../core/session'
 import { parseNumber } from '../../core/tables'
+import { Button } from '../../parts/Button'
 import { tickOf } from '../../parts/AccountTables'
 import { t, type Word } from '../../core/words'
 import { ActionOutput, useAction } from '../../parts/Action'
@@ -161,9 +162,7 @@ export default function Settlement() {
               />{' '}
               <button class="quiet">{t('save')}</button>
               {one.settlement_price !== null && (
-                <button type="button" class="quiet" onClick={() => saving.run(() => remove(one.instrument_id))}>
-                  {t('removePrice')}
-                </button>
+                <Button label="removePrice" onClick={() => saving.run(() => remove(one.instrument_id))} />
               )}
             </form>
           )}

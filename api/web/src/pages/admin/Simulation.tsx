@@ -7,6 +7,7 @@ import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { call } from '../../core/session'
 import { t, type Word } from '../../core/words'
+import { Button } from '../../parts/Button'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Loading, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
@@ -152,13 +153,10 @@ export default function Simulation() {
           pageSize={15}
           actions={(one) =>
             one.scenario && (
-              <button
-                type="button"
-                class="quiet"
+              <Button
+                label="endScenario"
                 onClick={() => runAction(() => post('scenario', { kind: 'none', product: one.product }))}
-              >
-                {t('endScenario')}
-              </button>
+              />
             )
           }
         />

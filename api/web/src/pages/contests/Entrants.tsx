@@ -5,6 +5,7 @@ import { runAction } from '../../core/results'
 import { go } from '../../core/route'
 import { call } from '../../core/session'
 import { t } from '../../core/words'
+import { Button } from '../../parts/Button'
 import { List } from '../../parts/List'
 import { Roster } from './Roster'
 import { addSlip, makeSlips, slipPassword, Slips } from './Slips'
@@ -82,24 +83,21 @@ export function Entrants({ contest, changed }: { contest: Contest; changed: () =
           ]}
           actions={(one) => (
             <span class="part">
-              <button type="button" class="quiet" onClick={() => renew([one])}>
-                {t('newSlip')}
-              </button>
+              <Button label="newSlip" onClick={() => renew([one])} />
               {correctable && (
-                <button
-                  type="button"
-                  class="quiet"
+                <Button
+                  label="adjustEntrant"
                   onClick={() => {
                     location.hash = `#/admin/corrections?kind=cash&account_id=${one.account_id}`
                   }}
-                >
-                  {t('adjustEntrant')}
-                </button>
+                />
               )}
               {correctable && (
-                <button type="button" class="quiet" title={one.disqualified} onClick={() => judge(one)}>
-                  {t(one.disqualified ? 'reinstate' : 'disqualify')}
-                </button>
+                <Button
+                  label={one.disqualified ? 'reinstate' : 'disqualify'}
+                  title={one.disqualified}
+                  onClick={() => judge(one)}
+                />
               )}
               {!finished && (
                 <button type="button" class="irreversible" onClick={() => remove(one)}>

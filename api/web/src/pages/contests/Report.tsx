@@ -2,13 +2,13 @@
 import type { VNode } from 'preact'
 import { useEffect, useMemo, useState } from 'preact/hooks'
 import type { Contest, Leaderboard } from '../../core/api'
-import { formatTime, money, percent, signed, trend } from '../../core/format'
+import { formatTime, money, percent, trend } from '../../core/format'
 import { useQuery } from '../../core/queries'
 import { filter, route } from '../../core/route'
 import { theme } from '../../core/theme'
-import { t, type Word } from '../../core/words'
+import { t } from '../../core/words'
 import { TRADES } from '../../parts/AccountTables'
-import { Loading, Page, Pairs, Panel, type Pair } from '../../parts/Layout'
+import { Loading, Page, Pairs, Panel, type Pair, profitPair } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { Paper } from '../../parts/Paper'
 import { byStudentNumber, reportLoader, type ReportData } from './reportData'
@@ -22,8 +22,6 @@ const COLUMNS = TRADES.filter((one) => one.rank !== 3).map((one) =>
 
 // On a recording, commands are 1 ns apart. A number would round the finish, and so drop or add trades.
 type ExactLeaderboard = Omit<Leaderboard, 'finished_ns'> & { finished_ns: string | null }
-
-const amount = (name: Word, value: number): Pair => [name, signed(money(value), value), trend(value)]
 
 /** Print in the light theme, whose colours suit paper. */
 async function printReport(): Promise<void> {
@@ -122,7 +120,7 @@ function Sheet({ contest, board, report, about, moment }: SheetProps) {
     ['rank', one.rank && `${one.rank} / ${board.standings.filter((row) => row.rank).length}`],
     contest.scoring !== 'return' && ['score', scoreText(contest, one.score)],
     ['totalReturn', returnText(one.return_rate), trend(one.return_rate)],
-    amount('profit', one.profit),
+    profitPair('profit', one.profit),
     ['balance', money(one.equity)],
     ['maxDrawdown', percent(one.max_drawdown)],
     ['trades', one.trades],
@@ -168,12 +166,12 @@ function ProfitParts({ report: { standing, statistics }, isFinished }: { report:
   // A result does not store the prices that valued its positions, so their profit is the remainder.
   const rest = Math.round((profit - known) * 100) / 100 || 0
   const parts = [
-    amount('closeProfit', statistics.total_profit),
-    amount('fee', -statistics.total_commission || 0),
-    orderFees !== 0 && amount('orderFees', -orderFees),
-    (open.length > 0 || rest !== 0) && amount(open.length ? 'floatProfit' : 'otherProfit', rest),
-    adjustment !== 0 && amount('adjustment', adjustment),
-    amount('profit', profit),
+    profitPair('closeProfit', statistics.total_profit),
+    profitPair('fee', -statistics.total_commission || 0),
+    orderFees !== 0 && profitPair('orderFees', -orderFees),
+    (open.length > 0 || rest !== 0) && profitPair(open.length ? 'floatProfit' : 'otherProfit', rest),
+    adjustment !== 0 && profitPair('adjustment', adjustment),
+    profitPair('profit', profit),
   ]
   return (
     <Panel title="profitParts">

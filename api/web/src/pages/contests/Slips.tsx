@@ -6,6 +6,7 @@ import { BASE } from '../../core/session'
 import { privateSignal } from '../../core/storage'
 import { saveCsv } from '../../core/tables'
 import { t } from '../../core/words'
+import { Button } from '../../parts/Button'
 
 export interface Slip {
   contest_id: string
@@ -75,16 +76,13 @@ export function Slips({ contest }: { contest: Contest }) {
         <label class="address">
           {t('slipAddress')} <input value={address} onInput={(e) => setAddress(e.currentTarget.value)} />
         </label>
-        <button
-          type="button"
-          class="quiet"
+        <Button
+          label="discardSlips"
           disabled={busy}
           onClick={() => {
             slips.value = slips.value.filter((one) => !own.includes(one))
           }}
-        >
-          {t('discardSlips')}
-        </button>
+        />
       </div>
       {/\/\/(127\.|localhost|\[::1\])/.test(address) && <p class="high">{t('loopbackAddress')}</p>}
       <ul class="slips" tabIndex={0} aria-label={t('slips')}>
