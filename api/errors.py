@@ -166,9 +166,7 @@ class ErrorBody(msgspec.Struct, frozen=True):
 
 
 # Other codes from 7000 on concern the node or the caller.
-_MALFORMED: Final = frozenset(
-    error.code for error in (COMMAND_TOO_LARGE, BAD_REQUEST, BODY_TOO_LARGE, RECORD_NOT_FOUND)
-)
+_MALFORMED: Final = frozenset((COMMAND_TOO_LARGE.code, BAD_REQUEST.code, BODY_TOO_LARGE.code, RECORD_NOT_FOUND.code))
 _NOT_DECISIONS: Final = frozenset((rejects.REQUEST_ID_REUSED.code, rejects.RIGHTS_ENDED.code))
 
 
@@ -225,7 +223,7 @@ class ApiError(Exception):
         self.body = ErrorBody(code.code, code.name, text, text_zh, outcome, retry, details)
 
     def mark_partly_executed(self) -> None:
-        """Make this the error of a request whose first step was executed, which no library should repeat unasked."""
+        """Mark that the request's first step was executed, so that no HTTP library retries it automatically."""
         self.status = OUTCOME_UNKNOWN.status
         self.headers.pop("Retry-After", None)
         self.body = msgspec.structs.replace(self.body, outcome="unknown", retry="same_id")

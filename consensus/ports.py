@@ -22,9 +22,8 @@ ROUND_TRIP_SHARE = 2 / 3  # steady round trips up to this share of `election_min
 Role = Literal["leader", "follower", "candidate"]
 # Why a voter could not help to form the next majority (`consensus.monitoring.health`).
 MemberFault = Literal["unreachable", "unsynced", "distant", "unlinked"]
-ReadBasis = Literal[
-    "lease", "barrier"
-]  # what made a read linearizable: `consensus.leadership.lease` or `consensus.leadership.reads`
+# The mechanism that made a read linearizable: `consensus.leadership.lease` or `consensus.leadership.reads`.
+ReadBasis = Literal["lease", "barrier"]
 
 
 class StateMachine(Protocol):
@@ -238,9 +237,7 @@ class ReplicaStatus:
     syncs: int = 0  # WAL syncs since this process started
     sync_p50_ms: float | None = None  # over the last few thousand syncs
     sync_p99_ms: float | None = None
-    clock_off_ms: float = (
-        0.0  # how far this node's clock is ahead of the majority's (`consensus.members.cluster_clock`)
-    )
+    clock_off_ms: float = 0.0  # this node's clock minus the majority's (`consensus.members.cluster_clock`)
     refuses: str | None = None  # why a leader that can commit is rejecting new commands now
     crowded_out: int = 0  # client commands shed by admission control since the start
     log_ahead_ms: float = 0.0  # how far the newest applied entry's time is ahead of the clocks
@@ -248,9 +245,8 @@ class ReplicaStatus:
     snapshot_entries: int = 0  # entries between two snapshots
     patience_ms: float = 0.0  # target queueing delay of admission control (`consensus.flow_control.overload`)
     caught_up: bool = False  # it can commit, or has caught up with a leader at least once since its start
-    forming: str | None = (
-        None  # why this node, which has no history, does not form a cluster (`consensus.members.formation`)
-    )
+    # The reason why this node, which has no history, does not form a cluster (`consensus.members.formation`).
+    forming: str | None = None
     # The judgements of `consensus.monitoring.health`. Only a leader makes the first two.
     stalled: str | None = None  # why no entry has committed, or no write has succeeded, for seconds
     member_faults: Mapping[str, MemberFault] = field(default_factory=dict)

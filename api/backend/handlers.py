@@ -127,11 +127,9 @@ def _order(context: ApiContext, principal: Principal, request: rq.QueryOrder) ->
 
 def _recent_page(context: ApiContext, principal: Principal, request: rq.QueryOrders | rq.QueryTrades) -> Any:
     whole_list = _list(HistoryReader(context), principal, request)
-    return (
-        None
-        if whole_list.needs_history()
-        else whole_list.in_memory(whole_list.asked).of_account(whole_list.accounts[0])
-    )
+    if whole_list.needs_history():
+        return None
+    return whole_list.in_memory(whole_list.asked).of_account(whole_list.accounts[0])
 
 
 def _list(reader: HistoryReader, principal: Principal, request: rq.QueryOrders | rq.QueryTrades) -> WholeList:

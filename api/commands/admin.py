@@ -173,7 +173,8 @@ def create_instrument(context: ApiContext, principal: Principal, body: schemas.C
     product = body.product or code.rstrip("0123456789")
     given = given_terms(body)
     sessions = given.pop("sessions", ALWAYS)
-    product_id, digits = f"{exchange}.{product}", code.removeprefix(product)
+    product_id = f"{exchange}.{product}"
+    digits = code.removeprefix(product)
     defaults = month_defaults.terms(context, product_id, digits, given.get("listing_day"))
     terms = _listing({"instrument_id": instrument_id, "product": product} | defaults | given, sessions)
     if (venue := context.machine.venues.get(exchange)) is not None:

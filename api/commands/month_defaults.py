@@ -1,4 +1,4 @@
-"""What a month that is listed by hand takes from its product: the terms and the schedule of an automatic listing."""
+"""The default terms and schedule of a month that is listed by hand. They are those of an automatic listing."""
 
 from __future__ import annotations
 
@@ -75,9 +75,11 @@ def _expiry_day(
     """Return a month's last trading day, or None if it is unknown or has passed."""
     product = shipped().products.get(product_id)
     if table is not None:
-        rule, calendar_id = table.rule, table.calendar
+        rule = table.rule
+        calendar_id = table.calendar
     elif product is not None:
-        rule, calendar_id = product.last_trading_day, product.calendar
+        rule = product.last_trading_day
+        calendar_id = product.calendar
     else:
         return None
     if rule is None or not context.machine.trading_day:

@@ -1,4 +1,4 @@
-"""Notices a second cash adjustment for one mistake. It may be meant, such as when the first was too small."""
+"""Warns of a second cash adjustment for one mistake. It is allowed, because the first may have been too small."""
 
 from __future__ import annotations
 

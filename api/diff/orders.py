@@ -233,7 +233,8 @@ class Orders:
         )
         if overloaded is not None:
             raise self._services.leadership.error(overloaded)
-        tracer, committed = self._services.context.monitoring.tracer, partial(self._committed, done)
+        tracer = self._services.context.monitoring.tracer
+        committed = partial(self._committed, done)
         refusals = submit(self._backend, tracer, self._caller, [order], committed, trio.current_time())
         if refusals:
             return refusals[0].error

@@ -92,7 +92,8 @@ def _digest(code: str) -> str:
 
 
 def notify_new_address(services: Services, seen: NewPlaceSeen) -> None:
-    post, user = services.context.process.mailer, services.context.machine.users[seen.user_id]
+    post = services.context.process.mailer
+    user = services.context.machine.users[seen.user_id]
     if post is not None and user.email:
         link = f"{_pages(services)}/#/me"
         text = NEW_PLACE_TEXT.format(

@@ -60,12 +60,12 @@ class OrderList(WholeList):
 
     async def read_count(self) -> StoredPage:
         boundary_ns = self.boundary_ns(self.context.machine.time_ns)
-        resident = await self._kept_before(boundary_ns)
+        resident = await self._resident_before(boundary_ns)
         matching = [order for order in resident if self._passes_filters(order)]
         return await self._read_merged(self.asked, 0, 1, resident, matching)
 
     async def read_older(self, part: Range, skip: int, limit: int) -> StoredPage:
-        resident = await self._kept_before(part.end_ns + 1)
+        resident = await self._resident_before(part.end_ns + 1)
         candidates = (order for order in resident if self._alive is None or not order.alive)
         matching = {order.order_id: order for order in candidates if self._passes_filters(order)}
         stored = await self._read_merged(part, skip, limit, resident, [*matching.values()])
@@ -75,7 +75,7 @@ class OrderList(WholeList):
             bodies.append(history_lists.order_body(self.context, row) if order is None else render.order_body(order))
         return stored._replace(rows=bodies)
 
-    async def _kept_before(self, time_ns: int) -> list[Order]:
+    async def _resident_before(self, time_ns: int) -> list[Order]:
         """Return the orders in memory that were placed before a time."""
         resident: list[Order] = []
         for account in self.accounts:

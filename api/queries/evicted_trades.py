@@ -93,7 +93,8 @@ async def of_today(context: ApiContext, account: Account, began_ns: int, most: i
 
 def fill_of(machine: Machine, row: Row, busted: set[str]) -> Fill:
     """Convert a history row to a trade in which only the account's own side is filled in."""
-    instrument_id, trade_id = row["instrument_id"], row["trade_id"]
+    instrument_id = row["instrument_id"]
+    trade_id = row["trade_id"]
     price_ticks = int(row["price"] * MONEY_SCALE) // machine.instruments[instrument_id].terms.tick_units
     order_id = row["order_id"] or trade_id  # an expiry has no order
     fee_units = int(row["fee"] * MONEY_SCALE)

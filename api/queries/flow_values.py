@@ -154,7 +154,8 @@ def merged(days: dict[int, Revaluations]) -> Revaluations:
 
 async def by_day(context: ApiContext, account_ids: list[str] | None = None) -> dict[int, Revaluations]:
     """Return the revaluations of each trading day on which these accounts may have any. Raises ApiError."""
-    found, cache = {}, context.history.revaluations
+    found = {}
+    cache = context.history.revaluations
     for eve, day, last_index in await _days_to_check(context, account_ids):
         version = last_index, tuple(context.history.gaps())  # a gap may be filled later, or never
         cached_version, changes = cache.get(day, (None, {}))

@@ -35,7 +35,7 @@ class RiskWarnings:
         yield from report("thin_margins", self.thin_margins())
 
     def debts(self) -> str:
-        """The warning is public, so it names no amount."""
+        """Return a warning if the insurance fund is short. The warning is public, so it names no amount."""
         if not self._machine.fund.short:
             return ""
         return "accounts owe more than the insurance fund holds: `qaexchange risk fund`"

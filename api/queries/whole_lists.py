@@ -29,7 +29,7 @@ from api.schemas.trading import INT64_MAX
 from node.exchange.funds.ledger import Account
 
 T = TypeVar("T")
-BUSY_WAIT_S: Final = 5.0  # how long a REST request waits for a query slot
+BUSY_WAIT_S: Final = 5.0  # the longest wait of a REST request for a query slot
 RETRY_S: Final = 0.05
 
 
@@ -127,7 +127,9 @@ class WholeList(ABC):
 
     async def total(self) -> int | None:
         """Count the rows on all pages, or return None if the history has gaps. Raises ApiError."""
-        machine, cache, key = self.context.machine, self.context.history.list_counts, self._cache_key()
+        machine = self.context.machine
+        cache = self.context.history.list_counts
+        key = self._cache_key()
         counted = cache.get(key)
         if counted is None or not self._has_rows_since(counted):
             asked_ns = machine.time_ns
@@ -158,9 +160,8 @@ class WholeList(ABC):
         page = await self.in_memory(recent).of_accounts(self.accounts)
         skip = max(0, (page_range.page - 1) * page_range.page_size - page["total"])
         room = page_range.page_size - len(page[self.name])
-        older = await self.read_older(
-            replace(page_range, end_ns=min(page_range.end_ns, boundary_ns - 1)), skip, max(room, 1)
-        )
+        older_range = replace(page_range, end_ns=min(page_range.end_ns, boundary_ns - 1))
+        older = await self.read_older(older_range, skip, max(room, 1))
         page[self.name] += older.rows[:room]
         page["total"] += older.total
         if older.gaps:

@@ -109,7 +109,7 @@ def standings(
     """Rank a contest's entrants. Those who are disqualified or have no trade come last and have no rank, so that doing
     nothing cannot win.
 
-    Each row holds an entrant's standing and their equity at the previous settlement. Return what an organiser sees, by
+    Each row holds an entrant's standing and their equity at the previous settlement. Return the organiser's view, by
     user id, best first.
     """
     by_user: dict[str, bodies.Standing] = {}

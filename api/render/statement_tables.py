@@ -40,9 +40,8 @@ def _trade(fill: Row) -> dict[str, Any]:
 
 
 def _positions(held_lots: Sequence[HeldLot], settled: AccountSettled) -> Iterator[dict[str, Any]]:
-    margins = charged_margins(
-        [(held_lot.instrument, held_lot.direction, held_lot.margin) for held_lot in held_lots], settled
-    )
+    lot_margins = [(held_lot.instrument, held_lot.direction, held_lot.margin) for held_lot in held_lots]
+    margins = charged_margins(lot_margins, settled)
     sides: dict[tuple[str, int], list[HeldLot]] = defaultdict(list)
     for held_lot in held_lots:
         sides[held_lot.instrument.instrument_id, held_lot.direction].append(held_lot)

@@ -211,7 +211,8 @@ def _positions(held: Sequence[HeldLot], settled: AccountSettled) -> Iterator[lis
             row += volume, _average(sum(lot.cost for lot in side), volume) or _price(_ZERO)
         row += _average(lots[0].previous), _average(lots[0].price)
         margin = margins[instrument.instrument_id, 1] + margins[instrument.instrument_id, -1]
-        row += _yuan(sum(held_lot.profit for held_lot in lots)), _yuan(margin)
+        profit = sum(held_lot.profit for held_lot in lots)
+        row += _yuan(profit), _yuan(margin)
         yield [*row, _SPECULATION, _ZERO, _ZERO]
 
 

@@ -256,7 +256,7 @@ async def metrics(call: Call) -> Result:
 
 
 def _may_view_fund(call: Call) -> bool:
-    """A bad token is no error here, because Prometheus would then report the node as down."""
+    """Return True if the caller may see the fund. A bad token gives False, or Prometheus would see the node as down."""
     try:
         call.services.leadership.require_recent_leader()  # or the node may have missed a revocation
         caller = authenticate(call.services.tokens, call.context.machine, call.authorization, call.origin)
@@ -379,7 +379,8 @@ async def _check_history_stays(context: ApiContext, leaving: str, *, new_disk: b
     problem = ""
     for attempt in range(HISTORY_CHECKS):
         await trio.sleep(attempt * HISTORY_CHECK_S)  # followers apply entries a moment after the leader
-        members = {member.name: member.history for member in await context.monitoring.ask_members()}
+        answers = await context.monitoring.ask_members()
+        members = {member.name: member.history for member in answers}
         members[context.node] = now = _own_history(context)
         if now.membership_version != leader.membership_version:
             raise ChangeRefused("the membership has just changed; check `qaexchange node list` and try again")

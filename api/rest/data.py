@@ -69,7 +69,7 @@ _OWN: Final[dict[str, P]] = {
     **dict.fromkeys(("funds", "equity", "statements", "corrections", "order_fees"), P.VIEW_OWN_ACCOUNT),
     "accounts": P.VIEW_OWN_ACCOUNT,
 }
-_PERSONAL: Final = ("accounts",)  # says whose the rows of other tables are, which statistics do not need
+_PERSONAL: Final = ("accounts",)  # it links accounts to users, and statistics do not need that
 _CONTENT: Final[dict[Form, str]] = {
     "csv": "text/csv; charset=utf-8",
     "json": "application/json",

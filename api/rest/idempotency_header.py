@@ -60,9 +60,8 @@ def applies(route: Route, query: Any, body: Any, machine: Machine) -> bool:
         return False
     if route.path == _CANCEL_BY_ADMINISTRATOR and body.order_id is None:  # it cancels all orders of an account
         return False
-    if (isinstance(query, IdempotentQuery) or isinstance(body, ModifyConditional)) and not (
-        machine.rules.idempotent_cancels
-    ):
+    needs_idempotent_cancels = isinstance(query, IdempotentQuery) or isinstance(body, ModifyConditional)
+    if needs_idempotent_cancels and not machine.rules.idempotent_cancels:
         return False
     return not all(own_keys(query, body))
 
@@ -86,14 +85,17 @@ def key_for(
     with_request = key_of_request(header, route, path, body, machine)
     if user is None or route.path in KEPT_ELSEWHERE:  # the exchange does not compare these requests
         return with_request
-    alone, stored = key_of_header(header), StoredKeys(machine, user, route, body)
+    alone = key_of_header(header)
+    stored = StoredKeys(machine, user, route, body)
     if machine.rules.rejects_reused_headers:
         if _is_used(with_request, body, stored, context):
             return with_request
     elif not _is_used(alone, body, stored, context):  # a new leader may not have applied the change of level yet
         return with_request
     count = _item_count(body)
-    if any(stored.results(item_key(alone, index, is_last=index < count - 1)) for index in range(count)):
+    # Only a batch of another length has marked a different item as its last.
+    other_keys = (item_key(alone, index, is_last=index < count - 1) for index in range(count))
+    if any(map(stored.results, other_keys)):
         raise reused()
     return alone
 
@@ -140,10 +142,12 @@ def check_batch(key: str, account: Account, commands: Sequence[Command]) -> None
         return
     for command in commands:
         if isinstance(command, PlaceOrder):
-            store, command_key = account.client_orders, command.client_order_id
+            store = account.client_orders
+            command_key = command.client_order_id
         else:
             assert isinstance(command, CancelOrder)
-            store, command_key = account.requests, command.request_id
+            store = account.requests
+            command_key = command.request_id
         first = store.get(command_key) if command_key.startswith(key) else None
         if first is not None and first.fingerprint != crc32(encode_command(command)):
             raise reused()

@@ -72,7 +72,9 @@ class KeySearch:
     @cached_property
     def _waiting(self) -> set[str] | None:
         """The user's keys among the waiting commands, or None if this node cannot tell cheaply."""
-        machine, user, replica = self._context.machine, self._user, self._context.replica
+        machine = self._context.machine
+        user = self._user
+        replica = self._context.replica
         if len(self._keys) == 1:
             part = self._keys[0]
         else:

@@ -78,7 +78,8 @@ async def capital(call: Call) -> Result:
 async def performance(call: Call) -> Result:
     """Get a node's throughput and latency over its last few thousand commands. Values not yet measured are null."""
     seen = NodeSample(call.services)
-    rejects, answered = seen.stats.rejects, call.services.responses_by_status
+    rejects = seen.stats.rejects
+    answered = call.services.responses_by_status
     return Result(
         {
             "node": seen.status.node,

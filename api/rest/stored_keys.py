@@ -32,7 +32,7 @@ def key_field_of(route: Route) -> str:
 
 
 def named_account(body: Any, machine: Machine) -> str | None:
-    """Return the id that a request gives for its account. A user's id is resolved if she has one open account."""
+    """Return the id that a request gives for its account. A user's id is resolved if the user has one open account."""
     name: str | None = getattr(body, "account_id", None) or getattr(body, "user_id", None)
     if name is not None and name in machine.users and len(accounts := open_accounts(machine.users[name])) == 1:
         return accounts[0].account_id
@@ -46,8 +46,9 @@ class StoredKeys:
         name: str | None = named_account(body, machine) or _account_of_order(body, machine)
         self._stores: list[tuple[IdempotencyKeys, str]] = []  # each with the prefix of its keys
         if route.path == "/api/account/open":
-            name, accounts = body.user_id, []
-        elif name == user.user_id or "<conditional_order_id>" in route.path:  # any account of hers
+            name = body.user_id
+            accounts = []
+        elif name == user.user_id or "<conditional_order_id>" in route.path:  # any of the user's accounts
             accounts = list(user.accounts.values())
         else:
             accounts = [user.accounts[name]] if name in user.accounts else []

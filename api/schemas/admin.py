@@ -136,7 +136,7 @@ class IssueKey(Body, frozen=True, kw_only=True):
     """
 
     name: Id  # A name for the key. It replaces the customer's key of that name.
-    # What the key may do; by default `read` and `trade`.
+    # The scopes of the key; by default `read` and `trade`.
     scopes: CustomerScopes = field(default_factory=DEFAULT_SCOPES.copy)
     days: Annotated[int, Meta(ge=0, le=3_650)] = 0  # The key's lifetime in days. 0: no limit.
     expires_ns: Nanoseconds = 0  # When the key expires, in nanoseconds since 1970, in place of `days`.

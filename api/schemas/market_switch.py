@@ -12,5 +12,5 @@ from api.schemas.trading import Body
 class HaltMarket(Body, frozen=True, kw_only=True):
     """A request to halt all trading."""
 
-    reason: Annotated[str, Meta(max_length=200)] = ""  # Why. The owners of cancelled orders are told it.
+    reason: Annotated[str, Meta(max_length=200)] = ""  # The reason, which the owners of cancelled orders see.
     cancel_orders: bool = False  # Also cancel all resting and conditional orders, except those of liquidations.

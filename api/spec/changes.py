@@ -97,7 +97,7 @@ class Change(msgspec.Struct):
     user_id: str | UnsetType = UNSET  # the user; in `accounts`, the owner after the change
     username: str | UnsetType | None = UNSET  # the login name of a new user
     account_type: str | UnsetType | None = UNSET  # of a new account: INDIVIDUAL, INSTITUTIONAL or MARKET_MAKER
-    freeze: str | UnsetType | None = UNSET  # what a freeze blocks: TRADING, WITHDRAW or FULL
+    freeze: str | UnsetType | None = UNSET  # the kind of freeze: TRADING, WITHDRAW or FULL
 
 
 class ChangePage(msgspec.Struct):

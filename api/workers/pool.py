@@ -132,7 +132,8 @@ class WorkerPool:
         If the worker does not serve the client itself, it relays the decrypted stream to the node, where `serve`
         handles it.
         """
-        services, handshakes = self._services, self._services.context.security.tls
+        services = self._services
+        handshakes = self._services.context.security.tls
         if handshakes is None or handshakes.shown is None or (worker := await self._choose_worker()) is None:
             return False
         with worker.client():

@@ -22,7 +22,7 @@ from node.host.status.cluster_status import Overview, StatusPoller, explain, pro
 
 MECHANISM: Final = "command"  # in the history; the checkers must not believe the name that a user gave a fault
 CALM_S: Final = 1.0  # of trading before each fault
-WHOLE_S: Final = 10.0  # how long a cluster may be unhealthy before the run refuses to break it
+WHOLE_S: Final = 10.0  # the longest wait for a healthy cluster before a fault
 
 
 class NotHealed(NotInjected):

@@ -70,9 +70,8 @@ class Verdict(msgspec.Struct):
     program: ProgramVerdict | None = None  # on a user's program; the other fields are about the exchange
     outage: OutageVerdict | None = None  # if the scenario file has `max_outage`
     longest_outage: Outage | None = None  # also without `max_outage`
-    tested: dict[
-        str, int | None
-    ] = {}  # how often each of `chaos.results.guarantees` could have broken; None if not recorded
+    # The number of times that each of `chaos.results.guarantees` could have broken; None if not recorded.
+    tested: dict[str, int | None] = {}
 
     @property
     def outage_text(self) -> str:

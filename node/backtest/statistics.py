@@ -81,7 +81,8 @@ def daily_figures(
     if len(balances) < 3 or min(balances) <= 0:
         return figures
     returns = [after / before - 1 for before, after in pairwise(balances)]
-    mean, root = fmean(returns), math.sqrt(days_per_year or DAYS_PER_YEAR)
+    mean = fmean(returns)
+    root = math.sqrt(days_per_year or DAYS_PER_YEAR)
     deviation = math.sqrt(math.fsum((one - mean) ** 2 for one in returns) / (len(returns) - 1))
     downside = math.sqrt(fmean(min(one, 0) ** 2 for one in returns))
     years = len(returns) / (days_per_year or bars_per_year(days))

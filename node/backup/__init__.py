@@ -12,8 +12,8 @@ point_in_time    a backup continued by the shipped log, up to an index or a time
 rebuild          the state at an index, by replay
 tables           the history in a backup and in a restore
 restore          creates a new cluster, with `id_jump`, `carried_secrets` and `recording`
-later_data       what the store and the old nodes hold after the source of a restore
-later_access     replays that, so that `revocations` can take from the restored state what it took away
+later_data       finds the entries after the source of a restore, in the store and on the old nodes
+later_access     replays them, so that `revocations` can apply their losses of access to the restored state
 drill            tests that the newest backup and the log after it can be restored, with a `live_comparison`
 rehearsal        replays a backup under the next rules level
 """

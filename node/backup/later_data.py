@@ -1,5 +1,5 @@
-"""Finds what an exchange did after the end of a restore's source: in its store, and in its nodes' data directories on
-this machine. Whatever cannot be read is reported, and never stops the restore. All functions block.
+"""Finds an exchange's data from after a restore's source: in its store, and in its nodes' data directories on this
+machine. Unreadable data is reported, and never stops the restore. All functions block.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Takes from a restored state the access that later log entries took away.
 
-Later entries can only take access away. What they granted may be an intruder's, so no later password, second factor,
+Later entries can only take access away. An intruder may have made their grants, so no later password, second factor,
 key, email address or role is installed, and a later promotion or unfreezing undoes no loss.
 
 Like the jump of the ids, this changes the one snapshot from which all nodes start, and not the state hash.
@@ -44,7 +44,7 @@ class Revocations:
         self._losses: dict[str, list[str]] = {}  # by user id
 
     def observe_events(self, events: Iterable[Event]) -> None:
-        """Take the losses that a later entry may reverse, so that no later state would show them."""
+        """Apply the losses in these events. A later entry may reverse them, so a later state may not show them."""
         for event in events:
             if type(event) is RolesChanged and (user := self._user(event.user_id)):
                 self._limit_roles(user, event.roles)
@@ -126,7 +126,7 @@ class Revocations:
         if (has_other_factor or later.password_hash != user.password_hash) and user.password_hash != NO_PASSWORD:
             user.password_hash = NO_PASSWORD
             self._note(user, "needs a password reset")
-        # A reset by email would let in whoever has the old mailbox, or would get past the second factor.
+        # A reset by email would admit the old mailbox's owner, or would bypass the second factor.
         if user.email and (has_other_factor or later.email != user.email):
             if self._restored.contacts.get(user.email) is user:
                 del self._restored.contacts[user.email]

@@ -51,7 +51,7 @@ class KeySource:
         self._session: Session | None = None
 
     def current(self) -> Keys:
-        """Raises SecretsError. Configured keys that cannot be used are an error, and no reason to try a role."""
+        """Return the keys. Raises SecretsError if configured keys are unusable, and does not try a role then."""
         if _may_exist(self._path):
             return _read(self._path)
         variables = {name: os.environ.get(name, "") for name in _VARIABLES}

@@ -120,7 +120,8 @@ class NodeSource:
         if self._scan.findings:
             finding = self._scan.findings[0]
             damage = f"{finding.path}, offset {finding.offset}: {finding.reason}"
-            self.last = self.committed = max([self.committed, *(snapshot.header.index for snapshot in self.snapshots)])
+            self.committed = max([self.committed, *(snapshot.header.index for snapshot in self.snapshots)])
+            self.last = self.committed
             if not up_to_damage or not self._scan.base_index <= self.last <= self._scan.last_index:
                 raise BackupError(f"{damage}; `qaexchange wal verify {path}` has details")
             self.unread = f"the log cannot be read after entry {self.last}: {damage}"

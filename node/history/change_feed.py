@@ -17,7 +17,7 @@ from storage import changes
 from storage.changes import Entry, Selection, Stored
 
 SLICE_KEYS: Final = 256  # decoded without a pause, on the matching thread
-RECHECK_S: Final = 1.0  # how often the rights of a waiting consumer are checked
+RECHECK_S: Final = 1.0  # the time between two checks of a waiting consumer's rights
 
 
 class ChangeFeed:

@@ -192,7 +192,7 @@ class Recorder:
         self._writing = True
         self._time_ns = 0
         self._command: Any = None  # the command of the current events; None for routine commands
-        self._corrected_by = ""  # who requested the correction of settlement prices whose events follow
+        self._corrected_by = ""  # the user who requested the current correction of settlement prices
 
     @property
     def trading_day(self) -> int:

@@ -107,7 +107,8 @@ class Node:
         """Start the Raft replica and return once it listens. Meanwhile, tell API clients that the node is starting."""
         async with trio.open_nursery() as closed:
             reason = f"{self._node.name} is starting: loading its latest snapshot and its log"
-            address, tls = self._node.api_bind, self.context.security.tls
+            address = self._node.api_bind
+            tls = self.context.security.tls
             await closed.start(partial(serve_unavailable, reason, host=address.host, port=address.port, tls=tls))
             await nursery.start(self._replicate, nursery.cancel_scope)
             await trio.to_thread.run_sync(token_key.save_if_new, self._config, self.parts.security.own_key)

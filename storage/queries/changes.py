@@ -209,7 +209,10 @@ class _StoredPart:
         frame = self._cache.get(self._id)
         if frame is None:
             _check_time(self._deadline)
-            indexes, counts, blocks, accounts = [], [], [], []
+            indexes = []
+            counts = []
+            blocks = []
+            accounts = []
             for block in self._reader().blocks(self._prefix, keys.after(self._prefix)):
                 rows = self._block(block)
                 indexes += map(changes.index_of, rows)

@@ -18,12 +18,14 @@ def default_day(context: ApiContext) -> int:
 
     That holds before the exchange's first settlement, and from 15:00 until midnight on the open day's own date.
     """
-    machine, candles = context.machine, context.hub.market.candles
+    machine = context.machine
+    candles = context.hub.market.candles
     if not machine.settlements.results:
         return machine.trading_day
     candles.catch_up()
     date = calendar.day_number(machine.trading_day)
-    close_ns, midnight_ns = calendar.moment(date, CLOSE_S), calendar.moment(date, calendar.DAY_SECONDS)
+    close_ns = calendar.moment(date, CLOSE_S)
+    midnight_ns = calendar.moment(date, calendar.DAY_SECONDS)
     if candles.opened_ns < close_ns <= context.replica.log_time_ns() < midnight_ns:
         return machine.trading_day
     return 0

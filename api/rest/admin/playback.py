@@ -76,7 +76,8 @@ def speed_units(speed: float) -> int:
 
 
 def _status(context: ApiContext) -> Playback:
-    playback, player = context.machine.playback, context.market.player
+    playback = context.machine.playback
+    player = context.market.player
     state = "playing" if playback.running else "paused" if playback.active else "ended" if playback.ended else "none"
     reached = player.reached_speed() if player is not None and playback.running else None
     return Playback(

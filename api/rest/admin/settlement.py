@@ -72,7 +72,8 @@ async def set_prices(call: Call) -> Result:
 
 
 async def _set(call: Call, day: str | int | None, given: Sequence[trading_schemas.SettlementPrice]) -> Result:
-    machine, number = call.context.machine, day_to_price(call.context, day)
+    machine = call.context.machine
+    number = day_to_price(call.context, day)
     return await call.submit(trading_commands.set_settlement_prices(machine, call.principal, number, given))
 
 

@@ -63,7 +63,7 @@ async def end_session(call: Call) -> Result:
 
 
 def _needs_password(call: Call) -> bool:
-    """Return True if the caller must send the password to create an API key. A refresh is no login."""
+    """Return True if the caller must send the password to create an API key. A refresh does not count as a login."""
     login_age_s = call.services.tokens.now_s() - call.principal.claims.grant.since_s
     return call.context.settings.password_for_keys or login_age_s > RECENT_LOGIN_S
 

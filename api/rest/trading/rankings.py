@@ -51,7 +51,8 @@ async def rankings(call: Call) -> Result:
     query: RankingQuery = call.query
     context = call.context
     machine = context.machine
-    first_day, last_day = day_number(query.first_day or 0), day_number(query.last_day or 9999_12_31)
+    first_day = day_number(query.first_day or 0)
+    last_day = day_number(query.last_day or 9999_12_31)
     days = f"trading_day BETWEEN {first_day} AND {last_day}"
     inside = f"{within(query)} AND {days}"
     last_settled = next(reversed(machine.settlements.results), 0)

@@ -35,8 +35,8 @@ async def _listed(call: Call, accounts: list[Account]) -> Result:
         found = await history_lists.fills(call.context, [account.account_id for account in accounts], query)
         return Result(found, headers=gaps(call.context))
     trades = TradeList(HistoryReader(call.context), accounts, query)
-    found = await trades.page()
-    return Result(found, headers=gaps(call.context)) if trades.needs_history() else Result(found)
+    page = await trades.page()
+    return Result(page, headers=gaps(call.context)) if trades.needs_history() else Result(page)
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -53,7 +53,8 @@ def write(
         say(f"{directory} is already up to date.")
     if not monitoring_files.names_alertmanager(directory):
         typer.echo("prometheus.yml names no Alertmanager, so alerts reach nobody; see docs/monitoring.md.", err=True)
-    authority, copy = monitoring_files.authority(cluster), directory / AUTHORITY
+    authority = monitoring_files.authority(cluster)
+    copy = directory / AUTHORITY
     if authority is not None and not copy.exists():
         say(f"No CA certificate could be read from {authority}. Prometheus needs it: copy it to {copy}.")
 

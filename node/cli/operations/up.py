@@ -102,7 +102,7 @@ def run(
 
 
 def _announce_ports(config: ClusterConfig, layout: Layout) -> None:
-    """Raises LocalClusterError if a new exchange cannot start, before its password is created."""
+    """Print the ports. Raises LocalClusterError if a new exchange cannot start, before its password is created."""
     if not secrets.initialised(config):
         for warning in layout.check_ports(config):
             typer.echo(f"Warning: {warning}.")

@@ -135,7 +135,8 @@ def _check_without_store(source: Source, later: LaterData, has_point: bool) -> N
 
 def _other_exchanges(source: BackupSource, later: LaterData) -> str:
     """Name the restored clusters and the other exchanges in the store, such as one that began after this file."""
-    config, warning = later.config, ""
+    config = later.config
+    warning = ""
     with suppress(BackupError):
         _, warning = successors(config, open_store(config, config.backup), source.archive.manifest.time_ns)
         warning = choose(config, later.exchange.id).warning

@@ -90,13 +90,12 @@ def plan(state: State, command: CorrectSettlement) -> Plan:
                 held_prices.setdefault(account_id, {})[name] = ticks
     listed = dict.fromkeys(state.settlements.listed)
     correction = Correction(command.trading_day, command.reason, _old_prices(state, prices), False)
-    return Plan(
-        [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()],
-        {
-            account_id: account_events(state, state.accounts[account_id], new_prices, account_id in listed, correction)
-            for account_id, new_prices in held_prices.items()
-        },
-    )
+    instruments = [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()]
+    accounts = {
+        account_id: account_events(state, state.accounts[account_id], new_prices, account_id in listed, correction)
+        for account_id, new_prices in held_prices.items()
+    }
+    return Plan(instruments, accounts)
 
 
 def _old_prices(state: State, prices: dict[str, int]) -> dict[str, int]:

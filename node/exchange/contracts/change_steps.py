@@ -1,7 +1,7 @@
 """Carries a requested change of terms or of settlement prices to the accounts in steps (RULES.md, changes-in-steps).
 
-The command checks everything, and sets the new terms or prices. The holders then follow, one account at a time. What
-happens to an account depends on no other account, so the result is that of a change in one piece. AdvanceClock
+The command checks everything, and sets the new terms or prices. The holders then follow, one account at a time. Each
+account's result depends on no other account, so the outcome is that of a change in one piece. AdvanceClock
 commands continue the work, and nothing else runs until it ends. The leader makes other commands wait for that
 (`node.server.tasks.market.held_orders`).
 """

@@ -466,8 +466,12 @@ class Account:
         """Return the most that a settlement at the last prices adds to the margin, at today's rates. O(positions)."""
         rise = 0
         for position in self.positions.values():
-            long, short, instrument = position.long, position.short, position.instrument
-            last, long_lots, short_lots = instrument.last_ticks, long.today + long.his, short.today + short.his
+            long = position.long
+            short = position.short
+            instrument = position.instrument
+            last = instrument.last_ticks
+            long_lots = long.today + long.his
+            short_lots = short.today + short.his
             if long_lots:
                 rise += max(0, instrument.margin_long.of(last * long_lots, long_lots) - long.margin)
             if short_lots:

@@ -28,7 +28,7 @@ from node.exchange.types import CancelReason, ConditionalState
 STEPS_PER_COMMAND: Final = 500  # accounts or instruments visited, plus the events that they cause
 PENDING: Final = int(ConditionalState.PENDING)
 SESSION_END: Final = int(CancelReason.SESSION_END)
-DEFAULT_REASON: Final = "the market is halted"  # what the owners of cancelled orders are told
+DEFAULT_REASON: Final = "the market is halted"  # shown to the owners of cancelled orders
 
 
 def check_level(command: Command, state: State) -> None:

@@ -1,6 +1,6 @@
 """Keeps a new exchange from taking passwords over the network without TLS, unless its operator chose that.
 
-The shipped `cluster.toml` has `clients = "plain"` for its loopback addresses, so that line is no choice. A node of an
+The shipped `cluster.toml` has `clients = "plain"` for its loopback addresses, so that line is not consent. A node of an
 existing exchange always starts, because an upgrade or a repair must not stop trading.
 """
 

@@ -23,17 +23,20 @@ class ProcessFaults:
         self._say = say
 
     async def inject(self, request: Request, *, task_status: trio.TaskStatus[str]) -> None:
-        cluster, name = self._cluster, request.node
+        cluster = self._cluster
+        name = request.node
         if name in self.active:
             raise LocalClusterError(f"{self.active[name]}; wait for that")
         if not cluster.is_running(name):
             raise LocalClusterError(f"{name} was not started by `qaexchange up`; only its own nodes take faults")
         if request.fault == "kill":
             cluster.kill(name)
-            heal, text = cluster.start, f"{name} was killed, and restarts after {request.seconds:g} s"
+            heal = cluster.start
+            text = f"{name} was killed, and restarts after {request.seconds:g} s"
         else:
             cluster.pause(name)
-            heal, text = cluster.resume, f"{name} was paused, and resumes after {request.seconds:g} s"
+            heal = cluster.resume
+            text = f"{name} was paused, and resumes after {request.seconds:g} s"
         self.active[name] = text
         task_status.started(text)
         await trio.sleep(request.seconds)

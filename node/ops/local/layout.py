@@ -74,9 +74,13 @@ class Layout:
         another port in the same directory.
         """
         if not config_path.exists():
-            source, target, text = config_default.path(), config_path, self.text()
+            source = config_default.path()
+            target = config_path
+            text = self.text()
         elif self._needs_copy(config_path):
-            source, target, text = config_path, config_path.with_name(LOCAL_FILE), self.text(config_path)
+            source = config_path
+            target = config_path.with_name(LOCAL_FILE)
+            text = self.text(config_path)
             text = f"# Commands in this directory read this file in place of {config_path.name}.\n{text}"
         else:
             return None

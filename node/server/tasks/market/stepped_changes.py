@@ -70,7 +70,8 @@ class SteppedChanges:
             self.give_up()  # its events may be missing
         else:
             for receipt in outcome:
-                paused, events = self._paused, receipt.result
+                paused = self._paused
+                events = receipt.result
                 if paused is None or not any(type(event) is ChangeContinued for event in events):
                     continue
                 paused.events.extend(events[1:])

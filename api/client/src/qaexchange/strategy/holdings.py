@@ -1,4 +1,4 @@
-"""What an account holds in a run's products before the run starts there."""
+"""An account's positions and orders in a run's products, before the run starts there."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from qaexchange.strategy.stop_owner import Side, emptied_sides, lots_by_side
 
 
 class Holdings:
-    """Asks the exchange only when it must. `reader` is not the run's own, and has read no trades yet."""
+    """Reads an account's lots, trades and orders on demand. `reader` must be a new one, and not the run's own."""
 
     def __init__(
         self, reader: AccountReader, positions: Callable[[], Iterable[models.Position]], contracts: Iterable[str]

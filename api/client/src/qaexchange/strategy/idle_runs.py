@@ -1,6 +1,6 @@
 """The warning about an idle run whose lots are still held.
 
-That run has another name or other instruments, so a start does not resume it, but says how to.
+That run has another name or other instruments, so a start only prints the options that resume it.
 """
 
 from __future__ import annotations

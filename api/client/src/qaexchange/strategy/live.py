@@ -306,7 +306,7 @@ class Live:
                 self.files.wait()
 
     def _read_file(self, *, is_account_chosen: bool) -> None:
-        """Read what the strategy has saved. Raises StrategyError if it must not start, and then changes nothing."""
+        """Read the strategy's saved state. Raises StrategyError if it must not start, and then changes nothing."""
         holdings = self._holdings(self.account_id)
         takeover.choose(self._file, self.marks, holdings)
         saved = self._file.read()
@@ -490,7 +490,7 @@ class Live:
         return has_rolled
 
     def _may_have_rolled(self) -> bool:
-        """Check several products with one request, because the ticks and stops wait meanwhile."""
+        """Return False if no product needs a roll. One request checks them all, as ticks and stops wait meanwhile."""
         products = self._trader.products.values()
         if not self._follows_rolls or len(products) < 2:
             return self._follows_rolls
@@ -708,12 +708,14 @@ class Live:
         if self._follows_rolls:
             self._rolls[product] = self._ask(self._read_rolls, product)
         elif product not in self._rolls:
-            self._rolls[product] = self._until_held_month(self._ask(self._read_rolls, product))
+            rolls = self._ask(self._read_rolls, product)
+            self._rolls[product] = self._until_held_month(rolls)
         return self._rolls[product]
 
     def _until_held_month(self, rolls: list[Roll]) -> list[Roll]:
         """Return the main contracts up to the first one in which the account has lots, or else all."""
-        held_months = {month for month, _ in +lots_by_side(self._ask(self._client.positions, self.account_id))}
+        positions = self._ask(self._client.positions, self.account_id)
+        held_months = {month for month, _ in +lots_by_side(positions)}
         for place, (_, month) in enumerate(rolls):
             if month in held_months:
                 return rolls[: place + 1]

@@ -68,7 +68,7 @@ class Marks:
         # The unnamed runs that this one takes over, until its first save, and the parameters in the file that it takes
         self.predecessors: set[str] = set()
         self.former_parameters: dict[str, str] | None = None
-        self.former = self.unnamed if name else ""  # the mark of the run that it took over, for the lots of then
+        self.former = self.unnamed if name else ""  # the mark of the run that it took over, to trace its lots
         self.inherited_ids: set[str] = set()  # of the orders that may still have a predecessor's mark
         self.copy = 1  # identical runs at the same time get different numbers, and count as different strategies
         self.run = random_id()[:_DIGITS]

@@ -63,7 +63,12 @@ def _manual_lots(holdings: Holdings) -> Counter[Side]:
     """
     held_lots = holdings.lots.copy()
     trades = list(_trades_since_flat(reversed(holdings.trades), held_lots, LOOKUPS_MAX))
-    is_manual = cache(lambda order_id: (order := holdings.order(order_id)) is not None and _is_manual(order))
+
+    @cache
+    def is_manual(order_id: str) -> bool:
+        order = holdings.order(order_id)
+        return order is not None and _is_manual(order)
+
     manual = Counter[Side]()
     for trade in reversed(trades):
         side, change = change_of(trade)

@@ -63,7 +63,7 @@ def _describe_choice(file: StopFile, runs: Mapping[str, Saved], marks: Marks) ->
 
 
 def _check_not_second(file: StopFile, twin: str, marks: Marks, holdings: Holdings) -> None:
-    """Refuse to pass for an edit of the unnamed run, if these parameters had a run of their own beside it."""
+    """Raise StrategyError if these parameters had their own unfinished run, which the unnamed run would replace."""
     own_saved = file.peek(marks.strategy)
     saved = file.peek(twin)
     if own_saved and saved and own_saved.former_mark != twin and _is_unfinished(twin, saved, holdings):

@@ -41,7 +41,7 @@ class CurrentTerms:
         self._value_limits: dict[str, int] = {}  # by contract, the lots to try after an order was worth too much
 
     def renew_if_due(self) -> None:
-        """Ask for all terms with one request, and apply its answer. A thread waits for it, so that no stop does."""
+        """Fetch all terms with one request, and apply them. The request runs in a thread, so it delays no stop."""
         if self._answer is None and time.monotonic() - self._renewed_at >= RENEW_S:
             products = {product_key(watch.contract) for watch in self._trader.watches.values()}
             product = products.pop() if len(products) == 1 else None
@@ -98,7 +98,9 @@ class CurrentTerms:
         limit = contract.volume_max
         if order.price is None and contract.market_volume_max:
             limit = contract.market_volume_max
-        limit = min(limit, self._account_limit or limit, self._value_limits.get(order.instrument_id, limit))
+        account_limit = self._account_limit or limit
+        value_limit = self._value_limits.get(order.instrument_id, limit)
+        limit = min(limit, account_limit, value_limit)
         if order.volume <= limit:
             return False
         order.volume = limit

@@ -294,7 +294,8 @@ class ReconnectingSocket:
                     self._checked_token = token
                     if cancel_ms != self.settings.cancel_on_disconnect_ms:
                         raise LinkLost("the new key has yet to set cancel on disconnect", move_on=False)
-                    link.traces, link.packed = message.traces, message.packed
+                    link.traces = message.traces
+                    link.packed = message.packed
                     self._note_leader(url, message)
                     if self.settings.events and not self.events.accept_identity(message.exchange_identity):
                         raise LinkLost("the exchange has a new identity", move_on=False)

@@ -122,7 +122,8 @@ class Ticket:
         supports.
         """
         messages = self.messages
-        traceparent, request_ids = self.traceparent if traced else "", self.request_ids
+        traceparent = self.traceparent if traced else ""
+        request_ids = self.request_ids
         if packed and not traceparent and isinstance(messages, PackedRequests):
             return messages.frame(self.todo, request_ids)
         if traceparent or request_ids:
