@@ -667,7 +667,7 @@ def check_liquidations(machine: Machine) -> None:
         f"liquidation orders per instrument are {watched}, but the counters say {liquidations.watched}",
     )
     scheduled = [account_id for account_id, _ in liquidations.agenda.items()]
-    for accounts in liquidations.waiting.values():
+    for accounts in (*liquidations.waiting.values(), *liquidations.unmatched.values()):
         scheduled += accounts
     unexpected = [account_id for account_id in scheduled if account_id not in liquidations.running]
     _require(not unexpected, f"liquidation steps are pending for accounts that are not being liquidated: {unexpected}")

@@ -95,31 +95,66 @@ def end_entry(state: State, results: list[list[Event]]) -> None:
     """Sample the entrants' equity after a log entry: everybody's if that is due, and otherwise the new extremes of
     those whose instruments moved. Within an entry, one month of a spread may have moved before the other.
     """
-    if not state.rules.fair_contests or state.is_busy():
+    if not state.rules.fair_contests:
+        return
+    moved: dict[str, Instrument] = {}
+    traders: list[str] = []
+    for events in results:
+        for event in events:
+            if type(event) is SnapshotPlayed:
+                moved[event.instrument_id] = state.instruments[event.instrument_id]
+            elif type(event) is TradeExecuted:
+                instrument = state.instruments[event.instrument_id]
+                if not instrument.contested:
+                    moved[event.instrument_id] = instrument
+                traders += event.buy_account_id, event.sell_account_id
+    if state.rules.samples_new_prices:
+        moved = _with_new_prices(state, moved)
+    if state.is_busy():
         return
     if _begin_sample(state):
         _refresh(state)
         for one in _running_entrants(state):
             one.record_sample(state.index)
         return
-    moved: dict[str, bool] = {}
-    affected: dict[str, Entrant] = {}
-    for events in results:
-        for event in events:
-            if type(event) is SnapshotPlayed:
-                moved[event.instrument_id] = True
-            elif type(event) is TradeExecuted:
-                if not state.instruments[event.instrument_id].contested:
-                    moved[event.instrument_id] = True
-                for account_id in (event.buy_account_id, event.sell_account_id):
-                    if entrant := _competing(state, account_id):
-                        affected[account_id] = entrant
-    for one in _running_entrants(state) if moved else ():
-        for name, position in one.account.positions.items():
-            if name in moved and position.long.volume != position.short.volume:
-                affected[one.account.account_id] = one
+    affected = _exposed_entrants(state, moved)
+    for account_id in traders:
+        if entrant := _competing(state, account_id):
+            affected[account_id] = entrant
     for one in affected.values():
         one.record_extreme(state.index)
+
+
+def _with_new_prices(state: State, instruments: dict[str, Instrument]) -> dict[str, Instrument]:
+    """Return the instruments whose price has changed since their holders were last checked, and record the new one."""
+    changed: dict[str, Instrument] = {}
+    for name, instrument in instruments.items():
+        price = instrument.mark_ticks if instrument.contested else instrument.traded_ticks
+        if price != instrument.sampled_ticks:
+            changed[name] = instrument
+        instrument.sampled_ticks = 0 if state.is_busy() else price  # nobody is checked after a busy entry
+    return changed
+
+
+def _exposed_entrants(state: State, instruments: dict[str, Instrument]) -> dict[str, Entrant]:
+    """Return the competing entrants who have a net position in any of these instruments, by account id.
+
+    This goes through the instruments' holders or through the entrants, whichever are fewer.
+    """
+    holder_count = sum(len(instrument.holders) for instrument in instruments.values())
+    entrant_count = sum(len(contest.entrants) for contest in state.contests.by_id.values() if contest.running)
+    if holder_count < entrant_count:
+        account_ids = {account_id: None for instrument in instruments.values() for account_id in instrument.holders}
+        candidates = [entrant for account_id in account_ids if (entrant := _competing(state, account_id))]
+    else:
+        candidates = _running_entrants(state)
+    exposed: dict[str, Entrant] = {}
+    for entrant in candidates:
+        for name, position in entrant.account.positions.items():
+            if name in instruments and position.long.volume != position.short.volume:
+                exposed[entrant.account.account_id] = entrant
+                break
+    return exposed
 
 
 def _begin_sample(state: State) -> bool:

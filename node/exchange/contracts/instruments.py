@@ -113,6 +113,7 @@ class Instrument:
         "pre_settlement_ticks",
         "private_fills",
         "rules",
+        "sampled_ticks",
         "schedule",
         "settled_benchmark",
         "settled_day",
@@ -181,6 +182,7 @@ class Instrument:
         self.ending = 0  # time condition whose orders are still being expired
         self.assessed_ticks = terms.pre_settlement_ticks  # last price and volume that the risk monitor has seen
         self.assessed_volume = 0
+        self.sampled_ticks = 0  # from level 15: its price when the contests last checked its holders; 0: none
         self.band_rate = 0  # price band as a rate of the last price; 0: none
         self.schedule: Schedule | None = None  # if set, `terms` are those that it requires now
         self.counts_messages = False  # its schedule has order fees

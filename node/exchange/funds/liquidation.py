@@ -12,9 +12,10 @@ made, and the account's other positions are closed meanwhile.
 If both sides of an instrument must be closed, only one side's orders rest at a time.
 
 A step runs after `liquidation_retry_ns`, after a fill of one of the orders, after a change to the account, and when a
-halted instrument or a paused market resumes. Meanwhile the user can close positions but cannot open any or change the
-liquidation's orders. A remaining deficit is recorded. The work per command is limited. The rest is due
-immediately, unless the step's orders achieved nothing.
+halted instrument or a paused market resumes. In a mass liquidation, `unmatched` delays the retries of those without a
+counterparty until one appears. Meanwhile the user can close positions but cannot open any or change the liquidation's
+orders. A remaining deficit is recorded. The work per command is limited. The rest is due immediately, unless the step's
+orders achieved nothing.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from node.exchange.events import (
 )
 from node.exchange.execution import risk, trading
 from node.exchange.execution.orders import Order
-from node.exchange.funds import clearing, liquidation_plan
+from node.exchange.funds import clearing, liquidation_plan, unmatched
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import Closing
 from node.exchange.limits.idempotency import IdempotentRequest
@@ -137,7 +138,18 @@ class Working:
 class Liquidations:
     """All forced liquidations of the exchange, in progress and finished."""
 
-    __slots__ = ("agenda", "count", "finished", "listed_day", "listed_next", "orders", "running", "waiting", "watched")
+    __slots__ = (
+        "agenda",
+        "count",
+        "finished",
+        "listed_day",
+        "listed_next",
+        "orders",
+        "running",
+        "unmatched",
+        "waiting",
+        "watched",
+    )
 
     def __init__(self) -> None:
         self.count = 0  # ids assigned
@@ -147,6 +159,7 @@ class Liquidations:
         self.orders: dict[int, Working] = {}  # live orders of all liquidations
         self.watched: dict[str, int] = {}  # instrument id -> live orders of liquidations in it
         self.waiting: dict[str, dict[str, None]] = {}  # instrument id -> accounts waiting for it to resume trading
+        self.unmatched: dict[unmatched.Side, dict[str, None]] = {}  # the accounts that wait for orders on a side
         self.listed_day = 0  # the trading day whose settlement list is being processed
         self.listed_next = 0  # index of the next account in that list
 
@@ -237,7 +250,7 @@ def call_off(state: State, liquidation: Liquidation, events: list[Event]) -> Non
 def due_ns(state: State) -> int:
     """Return the time at which a forced liquidation next needs to start or take a step, or 0 if none does."""
     liquidations = state.liquidations
-    if _listed(state):
+    if _listed(state) or unmatched.ready_side(state) is not None:
         return state.time_ns
     for name in liquidations.waiting:
         if is_trading(state, state.instruments[name]):
@@ -259,7 +272,7 @@ def advance(state: State, events: list[Event]) -> None:
     for _ in range(STEPS_PER_COMMAND):
         if len(events) > until:
             return
-        for account_id in liquidations.agenda.take(state.time_ns, 1):
+        for account_id in liquidations.agenda.take(state.time_ns, 1) or unmatched.take_ready(state):
             _step(state, liquidations.running[account_id], events)
 
 
@@ -452,8 +465,9 @@ def _close(state: State, liquidation: Liquidation, events: list[Event]) -> list[
     elif _resting_at_limits(state, liquidation, closings) and (closings or halted):
         liquidations.agenda.drop(account_id)
     else:
-        if not liquidation.retry_ns:
-            liquidation.retry_ns = state.time_ns + state.risk.liquidation_retry_ns
+        retry_ns = state.time_ns + unmatched.retry_wait_ns(state, account)
+        if not liquidation.retry_ns or (state.rules.slows_unmatched and retry_ns < liquidation.retry_ns):
+            liquidation.retry_ns = retry_ns
         liquidations.agenda.set(account_id, liquidation.retry_ns)
     return entered
 
@@ -604,6 +618,7 @@ def _end(state: State, liquidation: Liquidation, ended: int, events: list[Event]
         liquidations.waiting[name].pop(account.account_id, None)
         if not liquidations.waiting[name]:
             del liquidations.waiting[name]
+    unmatched.leave(state, account.account_id)
     liquidations.finished.append(liquidation)
     if ended == EXHAUSTED:
         state.monitor.deferred.set(account.account_id, state.time_ns + EXHAUSTED_PAUSE_NS)

@@ -222,6 +222,8 @@ class Rules(NamedTuple):
     changes_in_steps: bool = False  # a requested change of terms or prices spans commands (`change_steps`)
     keeps_live_keys: bool = False  # the idempotency key of a live order is never evicted
     rejects_reused_headers: bool = False  # the API derives a key from the Idempotency-Key header alone
+    slows_unmatched: bool = False  # many liquidations without a counterparty retry less often (`unmatched`)
+    samples_new_prices: bool = False  # contests check an instrument's holders only if its price has changed
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
 
 
@@ -573,6 +575,8 @@ FIFTEEN: Final = FOURTEEN._replace(
         "a change of fees, margins or settlement prices works in steps (a large one could cause an election)",
         "the key of a live order is never evicted (a late retry in a busy account placed a second order)",
         "an Idempotency-Key header that is reused with another request is rejected (that request was executed)",
+        "many liquidations without a counterparty retry less often, and wake when one appears (each did every second)",
+        "a contest samples a contract's holders when its price changes (it did so after every trade)",
         "the audit trail has a covered debt's amount, and marks a repeated settlement (it had only the requests)",
     ),
     tracks_every_eviction=True,
@@ -589,6 +593,8 @@ FIFTEEN: Final = FOURTEEN._replace(
     changes_in_steps=True,
     keeps_live_keys=True,
     rejects_reused_headers=True,
+    slows_unmatched=True,
+    samples_new_prices=True,
     audits_outcomes=True,
 )
 

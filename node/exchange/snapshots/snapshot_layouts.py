@@ -137,7 +137,8 @@ INSTRUMENT: Final = Layout(
     "day_low_ticks hour_volume hour_turnover_ticks auction_price_ticks auction_volume auction_surplus "
     "assessed_ticks assessed_volume lower_limit_ticks upper_limit_ticks band_rate matching_ticks ending "
     "settlement_source settled_day settled_ns settled_lower_units settled_upper_units "
-    "settled_from_units settled_benchmark delisted_day market_volume contested has_source private_fills is_halted",
+    "settled_from_units settled_benchmark delisted_day market_volume contested has_source private_fills is_halted "
+    "sampled_ticks",
     linked="terms venue holders book played rules schedule",
     derived="instrument_id exchange code close_takes tick_units tick_value margin_long margin_short open_fee "
     "close_fee close_today_fee median tracks_lots counts_messages",
@@ -220,7 +221,7 @@ WORKING: Final = Layout(Working, stored="left", linked="liquidation")
 LIQUIDATIONS: Final = Layout(
     Liquidations,
     stored="count listed_day listed_next",
-    linked="running finished agenda orders watched waiting",
+    linked="running finished agenda orders watched waiting unmatched",
 )
 
 MARKED: Final = Layout(Marked, stored="pre_balance deposit withdraw close_profit position_profit commission")

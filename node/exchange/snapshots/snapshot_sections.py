@@ -307,6 +307,7 @@ SECTIONS: Final = (
         lambda machine, counts: machine.liquidations.watched.update(counts),
     ),
     Section("waiting", ("instrument_id", "account_ids"), funds.waiting_rows, funds.load_waiting),
+    Section("unmatched", ("instrument_id", "direction", "account_ids"), funds.unmatched_rows, funds.load_unmatched),
     Section("settlement", ("marked", *RUNNING.stored), trading_day.settlement_rows, trading_day.load_settlement),
     collection(
         "listed",

@@ -48,6 +48,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "cashiers": 15,
     **dict.fromkeys(("switch", "halted_accounts"), 15),
     "restored_freezes": 15,
+    "unmatched": 15,
     **dict.fromkeys(("change", "changed_instruments", "corrected_accounts"), 15),
 }
 COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and column
@@ -58,6 +59,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("state", "idle_before_s"): Since(13, 0),
     ("instruments", "band_rate"): Since(4, 0),
     ("instruments", "is_halted"): Since(15, False),
+    ("instruments", "sampled_ticks"): Since(15, 0),
     ("accounts", "retired"): Since(7, False),
     ("accounts", "has_all_orders"): Since(8, False),
     ("products", "nets_orders"): Since(8, False),

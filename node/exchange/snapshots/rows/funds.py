@@ -175,3 +175,14 @@ def waiting_rows(machine: Machine) -> Rows:
 def load_waiting(machine: Machine, row: list[Any]) -> None:
     instrument_id, block = row
     machine.liquidations.waiting.setdefault(instrument_id, {}).update(dict.fromkeys(block))
+
+
+def unmatched_rows(machine: Machine) -> Rows:
+    for (instrument_id, direction), accounts in machine.liquidations.unmatched.items():
+        for block in blocks_or_empty(accounts):
+            yield instrument_id, direction, block
+
+
+def load_unmatched(machine: Machine, row: list[Any]) -> None:
+    instrument_id, direction, block = row
+    machine.liquidations.unmatched.setdefault((instrument_id, direction), {}).update(dict.fromkeys(block))

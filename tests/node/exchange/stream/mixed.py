@@ -31,6 +31,7 @@ YEAR_NS = 365 * 24 * HOUR_NS
 ADVANCE = [codec.encode_command(commands.AdvanceClock())]
 # Limits on the work of one command. None of these modules is compiled.
 SMALL_BUDGETS = {
+    "funds.unmatched.RETRIES_PER_SECOND": 1,
     "contracts.change_steps.STEPS_PER_COMMAND": 5,
     "trading_day.market_halt.STEPS_PER_COMMAND": 3,
     "trading_day.market_opening.STEPS_PER_COMMAND": 2,
