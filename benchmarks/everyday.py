@@ -5,7 +5,7 @@
 The checkout and the release take turns, both compiled. Each figure is the median of the rounds.
 
   up        the CPU time and the disk writes of `qaexchange up` with its shipped settings and no users
-  commands  the CPU time of `status`, and of `order list` with a saved login, on the checkout's exchange
+  commands  the CPU time of `status` with and without a saved login, and of three commands that need one
   sql       the queries of `benchmarks.history`
   compile   the elapsed time of `qaexchange compile` with an empty cache
 """
@@ -73,8 +73,8 @@ def idle_costs(pid: int, seconds: float) -> Iterator[Figure]:
 
 
 def command_costs(sides: Sequence[Build], folder: Path) -> Iterator[tuple[Build, Figure]]:
-    def cpu_seconds(build: Build, *words: str, typed: str = "") -> float:
-        environ = build.environ | {"XDG_STATE_HOME": str(folder)}
+    def cpu_seconds(build: Build, *words: str, typed: str = "", state: Path = folder) -> float:
+        environ = build.environ | {"XDG_STATE_HOME": str(state)}
         before = children_seconds()
         command = build.command(*words)
         subprocess.run(command, cwd=folder, env=environ, input=typed, text=True, capture_output=True, check=True)
@@ -84,7 +84,9 @@ def command_costs(sides: Sequence[Build], folder: Path) -> Iterator[tuple[Build,
     cpu_seconds(sides[0], "login", "ada", typed=PASSWORD)
     cpu_seconds(sides[0], "account", "open", "main", "--cash", "1000000")
     for _ in range(COMMAND_RUNS):
-        for command in ("status", "order list"):
+        for build in sides:
+            yield build, Figure("status without a login: CPU", cpu_seconds(build, "status", state=folder / "none"), "s")
+        for command in ("status", "order list", "account list", "whoami"):
             for build in sides:
                 yield build, Figure(f"{command}: CPU", cpu_seconds(build, *command.split()), "s")
 

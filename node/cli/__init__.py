@@ -23,10 +23,14 @@ from node.host.native import loader as native_loader
 from node.host.runtime.plain_text import make_streams_tolerant, plain
 
 LINUX_ONLY: Final = frozenset(("chaos", "compile", "doctor", "reject-command", "service"))  # except `chaos inject`
-# These only call a running exchange, so loading the compiled state machine would waste a tenth of their time.
-_CLIENT_COMMANDS: Final = frozenset(
-    ("--version", "account", "key", "limits", "login", "logout", "order", "session", "status", "watch", "whoami")
+# These commands only make blocking requests to a running exchange.
+BLOCKING_COMMANDS: Final = frozenset(
+    ("account", "announcements", "key", "limits", "login", "logout", "order", "second-factor", "session", "whoami")
 )
+# These only call a running exchange, so loading the compiled state machine would waste a tenth of their time.
+_CLIENT_COMMANDS: Final = BLOCKING_COMMANDS | {"--version", "status", "watch"}
+# httpcore imports these optional packages if they are installed, but a blocking HTTP/1.1 client uses none of them.
+_UNUSED_BY_BLOCKING: Final = ("anyio", "h2", "trio")
 STATUS_TIMEOUT_S: Final = 1.0
 GC_THRESHOLD: Final = (
     50_000  # allocations between collections; startup allocates about 100,000 objects and little garbage
@@ -41,6 +45,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         native_loader.use()
     # Block httpx's optional CLI module, which would import click, pygments and rich.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
+    if arguments is None and words[:1] and words[0] in BLOCKING_COMMANDS:  # a caller of `main` may need them later
+        for name in _UNUSED_BY_BLOCKING:
+            sys.modules.setdefault(name, None)  # type: ignore[arg-type]
     make_streams_tolerant()
     if arguments is None and words[:1] in (["backup"], ["restore"]):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that they delete their unfinished files

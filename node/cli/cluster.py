@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any, Final
 
 import httpx
-import trio
 
 from node.host.config.loader import ClusterConfig
 from node.host.errors import OperatorError
 from node.host.security import client_tls
-from node.host.status.cluster_status import NodeView, Overview, StatusPoller, explain
+from node.host.status.cluster_status import NodeView, Overview, explain, look_once
 
 TIMEOUT_S: Final = 10.0
+POLL_TIMEOUT_S: Final = 1.0
 
 
 class RequestFailed(OperatorError):
@@ -21,12 +21,7 @@ class RequestFailed(OperatorError):
 
 def fetch_overview(config: ClusterConfig) -> Overview:
     """Query every node for its status."""
-
-    async def ask() -> Overview:
-        async with StatusPoller(config) as poller:
-            return await poller.look()
-
-    return trio.run(ask)
+    return look_once(config, POLL_TIMEOUT_S)
 
 
 def leader_url(overview: Overview) -> str:

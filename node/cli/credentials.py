@@ -37,7 +37,6 @@ from qaexchange import (
     ProtocolError,
     ServerError,
     SyncClient,
-    TrioClient,
     Unauthenticated,
     Unavailable,
 )
@@ -139,15 +138,6 @@ def use_saved(client: SyncClient, config: ClusterConfig, kept: SavedLogin) -> No
     client.session.access.renew_after = RENEW_AFTER
     client.session.access.on_renewal = partial(_save_renewal, config)
     client.use_token(kept.token)
-
-
-def trio_client_like(client: SyncClient) -> TrioClient:
-    """Return an async client with the same nodes and login, which saves its renewed tokens in the same way."""
-    other = TrioClient(client.route.urls, ssl_context=client.ssl_context)
-    other.session.access.renew_after = client.session.access.renew_after
-    other.session.access.on_renewal = client.session.access.on_renewal
-    other.use_token(client.token or "")
-    return other
 
 
 def _save_renewal(config: ClusterConfig, token: str) -> None:

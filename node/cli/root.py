@@ -103,7 +103,10 @@ class _LazyGroup(TyperGroup):
         """Return the command to run, importing it if necessary."""
         if args and args[0] in _LAZY_COMMANDS:
             module, app_name, _ = _LAZY_COMMANDS[args[0]]
-            command = typer.main.get_command(getattr(import_module(f"node.cli.{module}"), app_name))
+            lazy_app = getattr(import_module(f"node.cli.{module}"), app_name)
+            is_group = len(lazy_app.registered_commands) > 1
+            chosen = _only(lazy_app, args[1]) if is_group and args[1:] else None
+            command = typer.main.get_command(lazy_app) if chosen is None else typer.main.get_group(chosen)
             command.name = args[0]
             return args[0], _hide_flag_types(command), args[1:]
         return super().resolve_command(ctx, args)
@@ -171,13 +174,19 @@ def command(word: str) -> TyperGroup:
 
     This saves startup time: typer inspects the parameters of every command that it is given.
     """
-    commands = [one for one in app.registered_commands if _name(one) == word]
-    groups = [one for one in app.registered_groups if one.name == word]
-    if not (commands or groups or word in _LAZY_COMMANDS):
-        return _hide_flag_types(typer.main.get_group(app))
-    chosen = copy(app)
-    chosen.registered_commands, chosen.registered_groups = commands, groups
-    return _hide_flag_types(typer.main.get_group(chosen))
+    chosen = _only(app, word)
+    if word in _LAZY_COMMANDS:
+        chosen = copy(app)
+        chosen.registered_commands, chosen.registered_groups = [], []
+    return _hide_flag_types(typer.main.get_group(chosen or app))
+
+
+def _only(group: typer.Typer, word: str) -> typer.Typer | None:
+    """Return a copy of a group with only the subcommand `word`, or None if it has none of that name."""
+    chosen = copy(group)
+    chosen.registered_commands = [one for one in group.registered_commands if _name(one) == word]
+    chosen.registered_groups = [one for one in group.registered_groups if one.name == word]
+    return chosen if chosen.registered_commands or chosen.registered_groups else None
 
 
 def _name(one: CommandInfo) -> str:

@@ -20,6 +20,7 @@ from api.ctp.front.server import FILES_NEEDED, Front
 from api.ctp.front.settings import FrontSettings
 from api.ctp.library import launch
 from node.cli import credentials
+from node.cli.trading.async_client import trio_client_like
 from node.host import open_files
 from node.host.errors import OperatorError
 from node.host.runtime import logs, processes
@@ -39,7 +40,7 @@ def run_program(
     logs.configure("ctp", "WARNING")
     with credentials.connected(path, user=user) as client:
         settings = FrontSettings(strict, secrets.token_hex(16), _choose_account(client, account))
-        open_client = partial(credentials.trio_client_like, client)
+        open_client = partial(trio_client_like, client)
     return trio.run(_run_program, open_client, settings, program)
 
 
@@ -64,7 +65,7 @@ def serve(path: Path | None, user: str | None, host: str, port: int, *, strict: 
     logs.configure("ctp", "WARNING")
     with credentials.connected(path, user=user) as client:
         client.me()  # an expired login is reported now, rather than to the first program
-        open_client = partial(credentials.trio_client_like, client)
+        open_client = partial(trio_client_like, client)
     open_files.raise_to(FILES_NEEDED)
     try:
         trio.run(_serve, open_client, FrontSettings(strict, alias=loopback_alias), host, port)

@@ -15,8 +15,8 @@ from rich.console import Group, RenderableType
 from rich.live import Live
 from rich.text import Text
 
-from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
+from node.cli.trading.async_client import trio_client_like
 from node.host.terminal.screen import console, print_json
 from node.host.terminal.tables import Columns
 from qaexchange import Orderbook, SyncClient

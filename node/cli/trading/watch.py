@@ -14,9 +14,9 @@ import msgspec
 import trio
 import typer
 
-from node.cli.credentials import trio_client_like
 from node.cli.output import format_value
 from node.cli.subcommands import subcommand
+from node.cli.trading.async_client import trio_client_like
 from node.host.terminal.screen import print_json, say
 from qaexchange import (
     AccountEvent,

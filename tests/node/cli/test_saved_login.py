@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from node.cli import credentials
+from node.cli.trading.async_client import trio_client_like
 from node.host.config.loader import load_config
 from qaexchange import TrioClient, Unauthenticated
 from tests.api.client.test_token_renewal import HOUR_NS, alice  # noqa: F401
@@ -54,7 +55,7 @@ async def test_a_running_command_does_not_bring_back_its_login(typed, node, alic
 async def test_a_command_that_runs_for_hours_renews_the_saved_login(typed, node, alice):
     await typed("login alice", piped=PASSWORD)
     with credentials.connected(None) as client:
-        async with credentials.trio_client_like(client) as watching:
+        async with trio_client_like(client) as watching:
             node.clock.offset_ns += 8 * HOUR_NS
             await watching.me()
     node.clock.offset_ns += 23 * HOUR_NS

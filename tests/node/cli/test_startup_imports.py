@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from node.cli import BLOCKING_COMMANDS
 from node.ops.local.cluster import LocalCluster
 
 # Large packages that only some requests and commands need. They are imported on first use.
@@ -54,6 +55,35 @@ def test_status_does_not_import_the_state_machine() -> None:
 def test_order_commands_do_not_import_the_state_machine() -> None:
     found = loaded("import node.cli.trading.order\nassert 'node.exchange.state' not in sys.modules")
     assert found & {"jwt", "bcrypt", "pysyncobj", *HISTORY, *HTTP_SERVER} == set()
+
+
+def test_the_blocking_client_does_not_import_the_async_ones() -> None:
+    loaded(
+        "from qaexchange import NewOrder, Rejected, SyncClient\n"
+        "assert not {'qaexchange.rest', 'qaexchange.strategy', 'websockets'} & sys.modules.keys()"
+    )
+
+
+@pytest.mark.integration
+def test_everyday_commands_run_without_the_async_packages(tmp_path: Path, monkeypatch) -> None:
+    """`order list` goes as far as explaining that no node answers."""
+    monkeypatch.setenv("QAEXCHANGE_CONFIG", str(LocalCluster.temporary(tmp_path).config.path))
+    monkeypatch.setenv("QAEXCHANGE_TOKEN", "unused")
+    packages = loaded(
+        "from node.cli import main\n"
+        f"for command in {sorted(BLOCKING_COMMANDS)}:\n"
+        "    sys.argv = ['qaexchange', command, '-h']\n"
+        "    assert main() == 0\n"
+        "import node.cli.trading.login\n"
+        "from qaexchange import SyncClient\n"
+        "caller = SyncClient.caller\n"
+        "SyncClient.caller = lambda client: caller(client.with_options(timeout_s=0.1))\n"
+        "sys.argv = ['qaexchange', 'order', 'list']\n"
+        "assert main() == 1\n"
+        "assert 'node.exchange.state' not in sys.modules"
+    )
+    assert packages >= HTTP_CLIENT
+    assert packages & {"trio", "anyio", "asyncio", "attrs", "h2", "websockets", "cryptography", *HISTORY} == set()
 
 
 @pytest.mark.integration

@@ -52,8 +52,9 @@ from qaexchange.models import (
     User,
 )
 from qaexchange.paging import Items
-from qaexchange.rest import SyncClient, TrioClient
+from qaexchange.rest import TrioClient
 from qaexchange.strategy import Strategy
+from qaexchange.sync_client import SyncClient
 from qaexchange.websocket.book import BookMirror
 from qaexchange.websocket.feed import Channel, Feed
 from qaexchange.websocket.socket_settings import SocketSettings

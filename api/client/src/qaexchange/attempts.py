@@ -6,7 +6,6 @@ import ssl
 from typing import Any, Final
 
 import httpx
-import trio
 
 from qaexchange import tracing
 from qaexchange.retry import Lost, Reply, Send
@@ -16,31 +15,12 @@ CONNECT_TIMEOUT_S: Final = 1.0  # a node that does not accept a connection in th
 
 def send_blocking(http: httpx.Client, step: Send) -> Reply | Lost:
     try:
-        return _reply(http.request(**_request_arguments(step)))
+        return reply_of(http.request(**request_arguments(step)))
     except httpx.TransportError as error:
-        return _lost(error)
+        return describe_loss(error)
 
 
-async def send(http: httpx.AsyncClient, step: Send, scope: trio.CancelScope) -> Reply | Lost:
-    """Send a request within `scope`, which the caller may cancel to give up early."""
-    is_sent = False
-
-    async def trace(event: str, _details: object) -> None:
-        nonlocal is_sent
-        is_sent = is_sent or not event.startswith("connection.")
-
-    began = trio.current_time()
-    scope.deadline = began + step.timeout_s  # httpx limits each read, not the whole response
-    with scope:
-        try:
-            return _reply(await http.request(**_request_arguments(step), extensions={"trace": trace}))
-        except httpx.TransportError as error:
-            return _lost(error)
-    waited_s = min(step.timeout_s, trio.current_time() - began)
-    return Lost(sent=is_sent, reason=f"no answer within {waited_s:.1f} s")
-
-
-def _request_arguments(step: Send) -> dict[str, Any]:
+def request_arguments(step: Send) -> dict[str, Any]:
     """Return the arguments to pass to httpx for one attempt at a request."""
     traceparent = tracing.current()
     return {
@@ -52,11 +32,11 @@ def _request_arguments(step: Send) -> dict[str, Any]:
     }
 
 
-def _reply(response: httpx.Response) -> Reply:
+def reply_of(response: httpx.Response) -> Reply:
     return Reply(response.status_code, response.headers, response.content)
 
 
-def _lost(error: httpx.TransportError) -> Lost:
+def describe_loss(error: httpx.TransportError) -> Lost:
     """Describe a network error, including whether the request may have been sent.
 
     Only a failure to connect proves that it was not.

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import httpx
 import trio
 
-from qaexchange import attempts
+from qaexchange import trio_attempts
 from qaexchange.failover.inquiry import Inquiry
 from qaexchange.retry import Outcome, Pause, Target
 from qaexchange.route import Route
@@ -98,4 +98,4 @@ async def _ask(http: httpx.AsyncClient, inquiry: Inquiry) -> None:
                 outcome = None
                 await trio.sleep(step.seconds)
             else:
-                outcome = await attempts.send(http, step, trio.CancelScope())
+                outcome = await trio_attempts.send(http, step, trio.CancelScope())

@@ -11,9 +11,9 @@ from itertools import count, dropwhile, takewhile
 from typing import Any, Final
 
 from qaexchange import errors, models
-from qaexchange.rest import SyncClient
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.marks import Mark, Marks, parse
+from qaexchange.sync_client import SyncClient
 
 PAGE_SIZE: Final = 200
 LISTED_MAX: Final = 1_000  # trades that are read page by page; more are read by cursor, with a longer timeout

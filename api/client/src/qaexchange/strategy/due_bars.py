@@ -11,11 +11,11 @@ from functools import cache, cached_property
 from typing import Any, Final
 
 from qaexchange import errors, models
-from qaexchange.rest import SyncClient
 from qaexchange.strategy.host import NEVER, Watch
 from qaexchange.strategy.products import evening_ns
 from qaexchange.strategy.records import HISTORY_MAX, PERIODS, SECOND_NS, Bar
 from qaexchange.strategy.trader import Trader, checked_period
+from qaexchange.sync_client import SyncClient
 
 DAY_NS: Final = PERIODS["1d"] * SECOND_NS
 

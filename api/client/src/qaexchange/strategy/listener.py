@@ -11,8 +11,9 @@ from typing import Final
 import trio
 
 from qaexchange import models
-from qaexchange.rest import SyncClient, TrioClient
+from qaexchange.rest import TrioClient
 from qaexchange.strategy import retries
+from qaexchange.sync_client import SyncClient
 from qaexchange.websocket.wire import TickEvent
 
 RETRY_S: Final = 1.0

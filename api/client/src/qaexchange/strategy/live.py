@@ -23,7 +23,6 @@ from msgspec import UNSET
 from qaexchange import errors, models
 from qaexchange.random_pool import random_id
 from qaexchange.requests import NewOrder
-from qaexchange.rest import SyncClient
 from qaexchange.strategy import loading, own_account, retries, takeover
 from qaexchange.strategy.account_reader import AccountReader
 from qaexchange.strategy.base import Strategy
@@ -56,6 +55,7 @@ from qaexchange.strategy.stops import has_reached
 from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.strategy.terms import CurrentTerms
 from qaexchange.strategy.trader import Trader, checked_period
+from qaexchange.sync_client import SyncClient
 
 T = TypeVar("T")
 

@@ -13,7 +13,6 @@ from functools import cache
 from typing import Final
 
 from qaexchange import errors, models
-from qaexchange.rest import SyncClient
 from qaexchange.strategy.holdings import Holdings
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.marks import parse
@@ -21,6 +20,7 @@ from qaexchange.strategy.records import StrategyError, is_expiry
 from qaexchange.strategy.stop_file import Saved
 from qaexchange.strategy.stop_owner import Side, change_of, describe_lots, lots_by_side, side_of
 from qaexchange.strategy.trader import Trader
+from qaexchange.sync_client import SyncClient
 
 LOOKUPS_MAX: Final = 200  # of the orders behind an account's lots, before a run starts
 WARNING_LOOKUPS_MAX: Final = 20  # of those behind the run's own lots; its stops wait meanwhile

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from qaexchange import errors, models
 from qaexchange.requests import NewOrder
-from qaexchange.rest import SyncClient
 from qaexchange.strategy import retries
 from qaexchange.strategy.host import Request
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Contract
 from qaexchange.strategy.trader import Trader
+from qaexchange.sync_client import SyncClient
 
 RENEW_S: Final = 10.0
 ORDER_AMOUNT_TOO_LARGE: Final = 1003

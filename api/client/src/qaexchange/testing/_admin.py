@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from qaexchange.admin import SettlementCorrection, SettlementPrice
 from qaexchange.models import Amount, Receipt
-from qaexchange.rest import SyncClient
+from qaexchange.sync_client import SyncClient
 
 
 class AdminClient(SyncClient):

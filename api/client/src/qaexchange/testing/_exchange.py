@@ -17,7 +17,7 @@ from qaexchange.admin import SettlementPrice
 from qaexchange.bodies.admin.live import LiveSnapshot
 from qaexchange.errors import NotFound, Rejected
 from qaexchange.models import Instrument
-from qaexchange.rest import SyncClient
+from qaexchange.sync_client import SyncClient
 from qaexchange.testing._admin import AdminClient
 from qaexchange.testing._host import Host
 from qaexchange.testing._trader import Trader

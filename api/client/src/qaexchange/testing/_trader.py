@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from qaexchange.models import Account, Order, Position, Trade
-from qaexchange.rest import SyncClient
+from qaexchange.sync_client import SyncClient
 
 PAGE_SIZE: Final = 200  # longer lists come from the history, whose first query takes a second or more
 

@@ -14,6 +14,8 @@ ROWS_MAX: Final = 50  # per request
 
 
 class RowToCheck(TypedDict, total=False):
+    """A user, and optionally one of their accounts, that you are about to import."""
+
     username: Required[str]
     request_id: str
     account_name: str
@@ -22,6 +24,8 @@ class RowToCheck(TypedDict, total=False):
 
 
 class UserToImport(TypedDict, total=False):
+    """A user to create. Choose a `request_id` that nobody can guess, and keep it when you send the row again."""
+
     username: Required[str]
     password: Required[str]
     request_id: Required[str]
@@ -32,12 +36,16 @@ class UserToImport(TypedDict, total=False):
 
 
 class AccountToImport(TypedDict, total=False):
+    """An account to open, unless the user has one with this name. `first_deposit` is in yuan."""
+
     user_id: Required[str]
     account_name: Required[str]
     first_deposit: Decimal | int | None
 
 
 class EntrantToImport(TypedDict, total=False):
+    """A user to add to a contest. With a `password`, the user is created first."""
+
     username: Required[str]
     name: Required[str]
     request_id: Required[str]
