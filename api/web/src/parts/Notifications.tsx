@@ -21,12 +21,12 @@ const MARGIN_CALL_LEVELS = ['high', 'critical', 'liquidation']
 const Text = ({ one }: { one: Notification }) =>
   one.link ? <a href={one.link}>{inLanguage(one.text)}</a> : <span>{inLanguage(one.text)}</span>
 
-/** Return the toasts' top if the page is narrow, and they would cover Buy and Sell. It is below the contract's name. */
+/** On a narrow page where toasts would cover Buy and Sell, return a top for them below the contract's name and price. */
 function raisedTop(): number | undefined {
   const boxOf = (selector: string) => document.querySelector(selector)?.getBoundingClientRect()
   const buy = boxOf('.ticket .buy')
   if (!buy || !matchMedia('(width < 1080px)').matches || buy.top + buy.bottom <= innerHeight) return undefined
-  return Math.max(0, boxOf('header')!.bottom, boxOf('main h1')?.bottom ?? 0) + 4
+  return Math.max(0, boxOf('header')!.bottom, boxOf('.chart')?.top ?? 0) + 4
 }
 
 export function Toasts() {
