@@ -18,8 +18,7 @@ from node.host.errors import LocalClusterError
 from node.host.native import build as native_build
 from node.host.native import loader, toolchain
 from node.host.runtime import log_file, processes
-from node.ops.local import faults
-from node.server.up_hooks import demo_lock, fault_port, fault_socket
+from node.server.up_hooks import demo_lock, fault_port, fault_socket, node_faults
 from qaexchange import poller
 from storage import files, system
 from storage.errors import DirectoryInUse
@@ -197,7 +196,7 @@ async def test_a_dropped_reply_disconnects_the_clients_of_that_port_only():
         async with listener.PacedListener(listening) as paced:
             clients.append(await trio.open_tcp_stream(*listening.socket.getsockname()))
             accepted.append(await paced.accept())
-    faults._disconnect([accepted[0].socket.getsockname()[1]])
+    node_faults._disconnect([accepted[0].socket.getsockname()[1]])
     assert await clients[0].receive_some() == b""
     assert not sockets.is_abandoned(accepted[1].socket.fileno())
 
