@@ -1,4 +1,4 @@
-"""The names that restored clusters get."""
+"""Random names for restored clusters, and for those that the Helm chart creates."""
 
 from __future__ import annotations
 
@@ -11,10 +11,19 @@ ID_MAX: Final = 32
 SUFFIX_BYTES: Final = 3  # random suffix of the new cluster id, so that two restores get different ids
 
 
+def first_id(prefix: str) -> str:
+    """Return a name for a new cluster. Its underscore keeps `may_descend` from taking it for a restored one."""
+    return _with_suffix(prefix, "_")
+
+
 def new_id(old: str) -> str:
     """Return a name for the cluster that a restore of the cluster `old` creates."""
-    suffix = f"-{entropy.random_bytes(SUFFIX_BYTES).hex()}"
-    return old[: ID_MAX - len(suffix)] + suffix
+    return _with_suffix(old, "-")
+
+
+def _with_suffix(name: str, separator: str) -> str:
+    suffix = separator + entropy.random_bytes(SUFFIX_BYTES).hex()
+    return name[: ID_MAX - len(suffix)] + suffix
 
 
 def may_descend(cluster: str, old: str) -> bool:

@@ -7,6 +7,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any, Final
 
+from node.backup import cluster_names
 from node.backup.stores import S3
 from node.host.config.loader import ClusterConfig, check_config, config_of
 from node.host.config.writer import to_toml
@@ -24,7 +25,8 @@ _STORE_ADVICE: Final = (
 
 def first_file(release: Release) -> str:
     """Return the `cluster.toml` of a new exchange, as `init --hosts` writes it."""
-    return hosts.new_file(release.name, hosts.read(",".join(release.hosts.values())), [f"{release.name}-api"])
+    name = cluster_names.first_id(release.name)  # a test cluster and a live one often have the same release name
+    return hosts.new_file(name, hosts.read(",".join(release.hosts.values())), [f"{release.name}-api"])
 
 
 def write(path: Path, base: str, release: Release) -> ClusterConfig:

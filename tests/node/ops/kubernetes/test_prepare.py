@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
+from node.backup.cluster_names import may_descend, new_id
 from node.host.config.loader import config_of
 from node.host.config.writer import with_table
 from node.host.errors import OperatorError
@@ -34,6 +35,10 @@ def settings(server):
     return tomllib.loads(bundle(server)["cluster.toml"].decode(), parse_float=Decimal)
 
 
+def renamed(file, name):
+    return with_table(file.decode(), "cluster", {"id": name}).encode()
+
+
 @pytest.fixture
 def server():
     server = ApiServer()
@@ -55,6 +60,29 @@ def test_keys_are_made_once_and_no_node_gets_the_ca_key(server):
     for node in ("n1", "n2", "n3"):
         assert server.secret("ours-keys")["ca.key"] not in bundle(server, node).values()
     assert "PRIVATE KEY" not in str(server.objects["configmaps/ours-public"])
+
+
+def test_two_installs_of_one_release_name_get_different_cluster_names(server):
+    other = ApiServer()
+    run(other)
+    name = settings(server)["cluster"]["id"]
+    assert name != settings(other)["cluster"]["id"]
+    assert name.startswith("ours")
+    assert not may_descend(name, "ours") and not may_descend(new_id(name), "ours")
+
+
+def test_an_existing_exchange_keeps_its_cluster_name(server):
+    keys = server.secret("ours-keys")
+    keys["cluster.toml"] = renamed(keys["cluster.toml"], "ours")
+    server.client.write_secret("ours-keys", keys)
+    run(server, restart="1")
+    assert settings(server)["cluster"]["id"] == "ours"
+
+
+def test_a_long_release_name_leaves_room_for_the_random_suffix():
+    server = ApiServer()
+    run(server, name="a" * 32)
+    assert tomllib.loads(server.secret("a" * 32 + "-keys")["cluster.toml"].decode())["cluster"]["id"] != "a" * 32
 
 
 @pytest.mark.parametrize("writes", range(4))
@@ -156,7 +184,7 @@ def test_volumes_without_their_keys_get_no_new_ones():
 
 def test_keys_from_a_restore_replace_the_bundles_and_never_let_a_cluster_form(server):
     keys = server.secret("ours-keys")
-    keys["cluster.toml"] = keys["cluster.toml"].replace(b'id = "ours"', b'id = "ours-1a2b3c"')
+    keys["cluster.toml"] = renamed(keys["cluster.toml"], "ours-1a2b3c")
     server.client.write_secret("ours-keys", keys)
     run(server)
     assert settings(server)["cluster"]["id"] == "ours-1a2b3c"
@@ -174,7 +202,7 @@ def test_an_unfinished_install_does_not_let_empty_volumes_form_under_other_keys(
     run(unfinished)
     if source == "a restore":
         keys = unfinished.secret("ours-keys")
-        keys["cluster.toml"] = keys["cluster.toml"].replace(b'id = "ours"', b'id = "ours-1a2b3c"')
+        keys["cluster.toml"] = renamed(keys["cluster.toml"], "ours-1a2b3c")
     else:
         keys = server.secret("ours-keys")
     unfinished.client.write_secret("ours-keys", keys)
