@@ -21,6 +21,7 @@ from node.host.security import certificates, private_files, sealing, secrets
 
 S3_KEYS: Final = "s3.json"
 NAMES: Final = (sealing.NAME, S3_KEYS, mail.NAME)
+NO_S3_KEYS: Final = f"{S3_KEYS} is missing: scheduled backups need it, unless the nodes have a role or AWS_* keys"
 
 
 def read(directory: Path | None) -> dict[str, bytes]:
@@ -82,7 +83,7 @@ def missing(config: ClusterConfig, machine: Machine) -> list[str]:
             "only with a recovery code"
         )
     if config.backup.to.startswith(S3) and not (config.secrets_dir / S3_KEYS).exists():
-        messages.append(f"{S3_KEYS} is missing: scheduled backups need it, unless the nodes have a role or AWS_* keys")
+        messages.append(NO_S3_KEYS)
     if config.mail.host and config.mail.user and not (config.secrets_dir / mail.NAME).exists():
         messages.append(f"{mail.NAME} is missing: mail needs it, unless the nodes have ${mail.VARIABLE}")
     return messages

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from node.backup import log_archive, restore
+from node.backup import carried_secrets, log_archive, restore
 from node.backup.archive import BackupError, open_archive
 from node.backup.live_comparison import LiveComparison
 from node.backup.owners import Owners
@@ -94,6 +94,8 @@ def _drill(store: Store, name: str, config: ClusterConfig, place: Path, poll: Po
     live = LiveComparison(poll(), source.exchange.id)
     with one_history(source):  # the replay compares every state hash that the backup and the segments record
         replayed = rebuild(source, source.last, whole=True, observe=live.observe)
+    # The drill has just read the store, so this machine has keys or a role for it.
+    missing_secrets = [message for message in made.missing_secrets if message != carried_secrets.NO_S3_KEYS]
     return Drill(
         name=name,
         bytes=size,
@@ -107,7 +109,7 @@ def _drill(store: Store, name: str, config: ClusterConfig, place: Path, poll: Po
         gap=None if _has_expired(source.gap, own, segments) else source.gap,
         windows=windows,
         history_gaps=made.history_gaps,
-        missing_secrets=made.missing_secrets,
+        missing_secrets=missing_secrets,
         exchange=source.exchange.id,
         missing_recording=made.missing_recording,
         not_compared=live.conclude(replayed),

@@ -4,6 +4,7 @@ import json
 from functools import partial
 
 import pytest
+import trio
 
 from node.backup import log_archive, log_shipping
 from node.backup.archive import BackupError
@@ -196,3 +197,16 @@ async def test_shipping_and_restoring_through_a_bucket(tmp_path, monkeypatch, ca
         await node.look(30)
         assert main(["restore", "--until", "25", "--to", str(tmp_path / "new"), "--config", str(config.path)]) == 0
     assert f") at entry 25, state hash {DIGESTS[25].hex()}" in capsys.readouterr().out
+
+
+@pytest.mark.integration
+async def test_a_drill_that_read_the_bucket_does_not_miss_its_keys(tmp_path, monkeypatch, capsys, running):
+    with s3_server() as (endpoint, keys):
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", keys.access_key_id)
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", keys.secret_access_key)
+        mail = '[mail]\nhost = "127.0.0.1"\nuser = "exchange"\nsender = "exchange@example.com"\n'
+        config = configure(tmp_path, f'[backup]\nto = "s3://{BUCKET}/exchange"\nendpoint = "{endpoint}"\n{mail}')
+        back_up(config, 10)
+        assert await trio.to_thread.run_sync(main, ["backup", "drill", "--json", "--config", str(config.path)]) == 0
+    missing = json.loads(capsys.readouterr().out)["missing_secrets"]
+    assert [message.split()[0] for message in missing] == ["mail_password"]
