@@ -128,6 +128,7 @@ class ExchangeStateMachine:
         snapshot.restore(self._machine, views)
         self._checked(invariants.violation(self._machine))
         self._history.begin()
+        self._collector.loaded()
 
     def _checked(self, broken: str) -> None:
         if broken and broken != self.broken_invariant:

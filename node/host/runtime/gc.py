@@ -51,6 +51,11 @@ class Collector:
             self._commands = 0
             gc.collect(0)
 
+    def loaded(self) -> None:
+        """Freeze the objects of a loaded snapshot. The next young collection would otherwise scan the whole state."""
+        gc.collect()
+        gc.freeze()
+
     async def run(self, can_pause: Callable[[], bool]) -> None:
         """Run a young-generation garbage collection every second, and a full one about every minute if allowed.
 

@@ -39,6 +39,12 @@ def test_automatic_gc_is_off_and_applied_commands_trigger_a_young_collection(col
     assert garbage() is None
 
 
+def test_no_collection_scans_a_loaded_state(collector: Collector) -> None:
+    state = Cycle()
+    collector.loaded()
+    assert not any(tracked is state for tracked in gc.get_objects())
+
+
 async def test_idle_node_collects_young_objects_and_runs_full_collections_when_it_can_pause(
     collector: Collector, autojump_clock: trio.testing.MockClock
 ) -> None:
