@@ -9,6 +9,7 @@ from api.commands.trading import set_settlement_prices
 from api.errors import Malformed
 from api.identity.permissions import ADMINISTER_FUNDS, Allow, P
 from api.identity.principal import numbered
+from api.limits.chunking import chunks, pause_after
 from api.queries import busts
 from api.queries import state as queries_state
 from api.render import trade_corrections as render
@@ -17,10 +18,13 @@ from api.rest.admin.instruments import warned
 from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, write
 from api.schemas import trade_corrections as schemas
+from node.exchange import rejects
 from node.exchange.admin import corrections, settlement_correction, trade_bust
 from node.exchange.commands import BustTrade, Command, CorrectSettlement, SetSettlementPrices
 from node.exchange.contracts import change_steps
+from node.exchange.events import Event
 from node.exchange.machine import Machine
+from node.exchange.messages import Message
 from node.exchange.trading_day import settlement
 
 
@@ -55,7 +59,7 @@ async def correct_settlement(call: Call) -> Result:
     """Correct prices of the last settlement. If users have traded an instrument since, bust those trades first.
 
     Balances, margins, statements and price limits are recalculated, and liquidations that a wrong price started are
-    stopped.
+    stopped. A dry run values the accounts one after another while trading continues.
     """
     body: schemas.CorrectSettlement = call.body
     machine = call.context.machine
@@ -66,15 +70,31 @@ async def correct_settlement(call: Call) -> Result:
     with exchange_checks(machine):
         corrections.check_level(command, machine)
         if body.dry_run:
-            _check_not_settling(machine, command)
-            planned = settlement_correction.plan(machine, command)
-            changes = [event for own in planned.accounts.values() for event in own]
-            preview = Result(render.settlement([*planned.instruments, *changes], dry_run=True))
+            preview = Result(render.settlement(await _plan_correction(machine, command), dry_run=True))
             warnings = await settlement_warnings.about(call.context, command, preview.data)
             return _with_warnings(call, preview, *warnings)
     result = await call.submit(command)
     warnings = await settlement_warnings.about(call.context, command, result.data)
     return _with_warnings(call, result, *warnings)
+
+
+async def _plan_correction(machine: Machine, command: CorrectSettlement) -> list[Event]:
+    """Return the events that a correction would have, and let other tasks run between chunks of its holders.
+
+    Raises Refused if the correction is not allowed, or if a trade, a settlement or another correction comes between.
+    """
+    _check_not_settling(machine, command)
+    prices = settlement_correction.checked_prices(machine, command)
+    instruments = [machine.instruments[name] for name in prices]
+    old_ticks = [instrument.pre_settlement_ticks for instrument in instruments]
+    events: list[Event] = [*settlement_correction.plan_instruments(machine, prices)]
+    for chunk in chunks(settlement_correction.plan_accounts(machine, command, prices)):
+        events += (event for _, own in chunk for event in own)
+        await pause_after(chunk)
+        is_same = settlement_correction.checked_prices(machine, command) == prices
+        if machine.is_busy() or not is_same or old_ticks != [month.pre_settlement_ticks for month in instruments]:
+            raise rejects.Refused(rejects.SETTLEMENT_IN_PROGRESS, Message("change_running"))
+    return events
 
 
 def _with_warnings(call: Call, result: Result, *warnings: str) -> Result:

@@ -6,12 +6,13 @@ shorts, so money is conserved. If the market account has traded with itself sinc
 difference only moves between today's position profit and the settled balance. A bust restores the lots and their
 cost, so a busted trade does not count.
 
-`plan` changes nothing and is also the preview. A correction is O(instruments + holders + resting orders), so an
-administrator's request reaches the holders in steps (`change_steps`).
+`plan` changes nothing and is also the preview. A correction is O(instruments + holders + resting orders), so it
+reaches the holders in steps (`change_steps`).
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 import msgspec
@@ -71,17 +72,33 @@ def correct_settlement(state: State, command: CorrectSettlement, raw: bytes, eve
     ) as request:
         if request.repeated:
             return
-        if listing.works_in_steps(state, command.by, command.origin):
+        if state.rules.changes_in_steps and comes_alone(command):
             _start_steps(state, command, events)
         else:
             _execute(state, command, plan(state, command), events)
+
+
+def comes_alone(command: CorrectSettlement) -> bool:
+    """Return True if a correction's proposer waits for its last step, as an administrator and a live feed do."""
+    return command.origin == SOURCE_LIMITS or listing.is_requested(command.by, command.origin)
 
 
 def plan(state: State, command: CorrectSettlement) -> Plan:
     """Validate a correction of settlement prices and compute its effect, without changing the state. Raises Refused if
     it is not allowed.
     """
-    prices = _checked_prices(state, command)
+    prices = checked_prices(state, command)
+    return Plan(plan_instruments(state, prices), dict(plan_accounts(state, command, prices)))
+
+
+def plan_instruments(state: State, prices: dict[str, int]) -> list[SettlementCorrected]:
+    return [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()]
+
+
+def plan_accounts(
+    state: State, command: CorrectSettlement, prices: dict[str, int]
+) -> Iterator[tuple[str, list[StatementCorrected]]]:
+    """Yield the id of each holder with the effect of `prices` on it, which is computed when the holder is reached."""
     held_prices: dict[str, dict[str, int]] = {}  # account id -> the new prices of its instruments
     for name, ticks in prices.items():
         for account_id, account in state.instruments[name].holders.items():
@@ -90,19 +107,16 @@ def plan(state: State, command: CorrectSettlement) -> Plan:
                 held_prices.setdefault(account_id, {})[name] = ticks
     listed = dict.fromkeys(state.settlements.listed)
     correction = Correction(command.trading_day, command.reason, _old_prices(state, prices), False)
-    instruments = [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()]
-    accounts = {
-        account_id: account_events(state, state.accounts[account_id], new_prices, account_id in listed, correction)
-        for account_id, new_prices in held_prices.items()
-    }
-    return Plan(instruments, accounts)
+    for account_id, new_prices in held_prices.items():
+        account = state.accounts[account_id]
+        yield account_id, account_events(state, account, new_prices, account_id in listed, correction)
 
 
 def _old_prices(state: State, prices: dict[str, int]) -> dict[str, int]:
     return {name: state.instruments[name].pre_settlement_ticks for name in prices}
 
 
-def _checked_prices(state: State, command: CorrectSettlement) -> dict[str, int]:
+def checked_prices(state: State, command: CorrectSettlement) -> dict[str, int]:
     """Return the new prices, including the derived ones. Raises Refused if the correction is not allowed."""
     corrections.check_reason(command.reason)
     if command.trading_day != next(reversed(state.settlements.results), -1):
@@ -189,13 +203,7 @@ def _instrument_event(instrument: Instrument, ticks: int) -> SettlementCorrected
     trial.book, trial.holders, trial.open_interest = instrument.book, instrument.holders, instrument.open_interest
     trial.played = instrument.played
     lower, upper = day_limits(trial)
-    outside = 0
-    for side in instrument.book_sides():
-        for level in side.levels.values():
-            order = None if lower <= level.price_ticks <= upper else level.head
-            while order is not None:
-                outside += order.order_id > 0
-                order = order.after
+    outside = sum(order.order_id > 0 for side in instrument.book_sides() for order in side.outside(lower, upper))
     unit = instrument.terms.tick_units
     return SettlementCorrected(
         instrument.instrument_id, instrument.settled_day, instrument.pre_settlement_ticks * unit, ticks * unit,
@@ -264,16 +272,17 @@ def _set_prices(
 
 def _start_steps(state: State, command: CorrectSettlement, events: list[Event]) -> None:
     """Correct the instruments' prices, and leave their holders to `change_steps`."""
-    prices = _checked_prices(state, command)
+    prices = checked_prices(state, command)
     change = RunningChange(command.by)
     change.stage = RESETTLING
     change.trading_day = command.trading_day
     change.reason = command.reason
     change.instruments = _old_prices(state, prices)
-    corrected = [_instrument_event(state.instruments[name], ticks) for name, ticks in prices.items()]
-    _set_prices(state, command, corrected, events)
+    old_limits = _set_prices(state, command, plan_instruments(state, prices), events)
     for name in prices:
         instrument = state.instruments[name]
+        if command.origin == SOURCE_LIMITS:
+            listing.move_to_limits(state, instrument, old_limits[name], events)
         clear_orders(instrument, events, instrument.lower_limit_ticks, instrument.upper_limit_ticks)
         limit_priority.follow_limits(instrument)
     state.change = change

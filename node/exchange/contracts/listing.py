@@ -199,9 +199,16 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
         if values_of(terms) != values_of(command):
             events.append(scheduled_event(terms))
     events += cleared
-    if command.origin == SOURCE_LIMITS:
+    has_new_limits = limits != (instrument.lower_limit_ticks, instrument.upper_limit_ticks)
+    has_new_charges = charges(old) != charges(terms)
+    is_from_source = command.origin == SOURCE_LIMITS
+    if is_from_source and has_new_limits and not has_new_charges and state.rules.changes_in_steps:
+        _follow_source_limits(state, instrument, limits, events)
+        follow_phase(state, instrument, events)
+        return
+    if is_from_source:
         move_to_limits(state, instrument, limits, events)
-    if charges(old) != charges(terms) or limits != (instrument.lower_limit_ticks, instrument.upper_limit_ticks):
+    if has_new_charges or has_new_limits:
         if works_in_steps(state, command.by, command.origin):
             follow_in_steps(state, instrument, command.by, events)
             return
@@ -240,10 +247,28 @@ def move_to_limits(state: State, instrument: Instrument, old_limits: tuple[int, 
     """Move orders to the price limits that a source has narrowed. Call `follow_terms` afterwards."""
     if not state.rules.follows_source_limits:
         return
-    for order in _resting(instrument):
+    for order in _outside_limits(instrument):
         if order.source != LIQUIDATION and not _is_queued_stop(state, order):  # those are sent again
             source_limits.move_order(state, order, events)
     source_limits.move_conditionals(state, instrument, old_limits, events)
+
+
+def _follow_source_limits(
+    state: State, instrument: Instrument, old_limits: tuple[int, int], events: list[Event]
+) -> None:
+    """Do the work of `move_to_limits` and `follow_terms` when only the price limits have changed.
+
+    No margin or reservation depends on the limits, so this visits only the orders outside them and the queued stops.
+    """
+    affected = {order.order_id: order for order in _outside_limits(instrument)}
+    for legs in state.triggers.legs.get(instrument.instrument_id, {}).values():
+        for leg in legs:
+            if leg.queued_order_id in leg.account.live:
+                affected[leg.queued_order_id] = leg.account.live[leg.queued_order_id]
+    move_to_limits(state, instrument, old_limits, events)
+    clear_orders(instrument, events, instrument.lower_limit_ticks, instrument.upper_limit_ticks)
+    follow_holders(state, instrument, (), sorted(affected.values(), key=_age), events)
+    finish_following(state, instrument, events)
 
 
 def check_trade_price(terms: Terms, state: State) -> None:
@@ -590,6 +615,14 @@ def finish_following(state: State, instrument: Instrument, events: list[Event]) 
 def _resting(instrument: Instrument) -> list[Order]:
     """Return the users' resting orders in an instrument, oldest first."""
     orders = [one for side in instrument.book_sides() for one in side.orders() if one.order_id > 0]
+    orders.sort(key=_age)
+    return orders
+
+
+def _outside_limits(instrument: Instrument) -> list[Order]:
+    """Return the users' resting orders that are priced outside an instrument's limits, oldest first."""
+    lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
+    orders = [order for side in instrument.book_sides() for order in side.outside(lower, upper) if order.order_id > 0]
     orders.sort(key=_age)
     return orders
 

@@ -127,6 +127,30 @@ class Side:
                 yield order
                 order = order.after
 
+    def outside(self, lower: int, upper: int) -> list[Order]:
+        """Return the orders that are priced below `lower` or above `upper`. O(levels + those orders)."""
+        orders: list[Order] = []
+        for level in self.levels.values():
+            order = None if lower <= level.price_ticks <= upper else level.head
+            while order is not None:
+                orders.append(order)
+                order = order.after
+        return orders
+
+    def collect(self, time_condition: int, most: int, orders: list[Order]) -> int:
+        """Append the orders that have `time_condition`, worst price first, until `orders` has more than `most`. Return
+        the number of orders examined.
+        """
+        count = 0
+        for key in self.keys:
+            order = self.levels[key].head
+            while order is not None and len(orders) <= most:
+                count += 1
+                if order.time_condition == time_condition:
+                    orders.append(order)
+                order = order.after
+        return count
+
 
 class Book:
     __slots__ = ("asks", "bids")

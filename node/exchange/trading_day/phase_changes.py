@@ -165,16 +165,8 @@ def _resting(instrument: Instrument, time_condition: int, most: int) -> tuple[li
     """Return up to `most` + 1 of an instrument's resting orders that have the given time in force, and the number of
     orders examined.
     """
-    found: list[Order] = []
+    orders: list[Order] = []
     count = 0
     for side in instrument.book_sides():
-        for key in side.keys:
-            order = side.levels[key].head
-            while order is not None:
-                count += 1
-                if order.time_condition == time_condition:
-                    found.append(order)
-                    if len(found) > most:
-                        return found, count
-                order = order.after
-    return found, count
+        count += side.collect(time_condition, most, orders)
+    return orders, count

@@ -90,7 +90,10 @@ def reference_prices(machine: Machine, snapshots: Sequence[LiveSnapshot], by: st
 
 
 def corrections(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) -> list[Command]:
-    """Correct the last settlement where the feed's previous settlement price differs, as when it came too late."""
+    """Correct the last settlement where the feed's previous settlement price differs, as when it came too late.
+
+    The correction is the last command. It works in steps, so propose it alone.
+    """
     day = next(reversed(machine.settlements.results), 0)
     command = CorrectSettlement(day, [], "the live feed's settlement price", by=by, origin=SOURCE_LIMITS)
     prices = []
@@ -101,7 +104,8 @@ def corrections(machine: Machine, snapshots: Sequence[LiveSnapshot], by: str) ->
         if listing.can_replace(machine, instrument):  # it has never been used, so it needs no history
             continue
         try:
-            settlement_correction.plan(machine, replace(command, prices=[(one.instrument_id, one.pre_settlement)]))
+            trial = replace(command, prices=[(one.instrument_id, one.pre_settlement)])
+            settlement_correction.checked_prices(machine, trial)
         except Refused:  # it was not settled here, or users have traded it since
             continue
         prices.append((one.instrument_id, one.pre_settlement))

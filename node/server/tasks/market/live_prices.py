@@ -108,7 +108,9 @@ class LivePrices:
         snapshots = [one for one in request.snapshots if not skipped[one.instrument_id]]
         await self._submit(day_terms.listings(machine, snapshots, self._configured, self._holidays.of, by))
         if not request.any_time:
-            await self._submit(day_terms.corrections(machine, snapshots, by))
+            commands = day_terms.corrections(machine, snapshots, by)
+            await self._submit(commands[:-1])
+            await self._submit(commands[-1:])
         await self._submit(day_terms.reference_prices(machine, snapshots, by))
         await self._submit(day_terms.limits(machine, snapshots, by))
         if machine.trading_day != day:

@@ -12,8 +12,9 @@ import msgspec
 
 from consensus.errors import ConsensusError, OutcomeUnknown
 from consensus.flow_control.group_commit import Done, Outcome
+from node.exchange.admin import settlement_correction
 from node.exchange.codec import decode_command
-from node.exchange.commands import Command
+from node.exchange.commands import Command, CorrectSettlement
 from node.exchange.contracts import change_steps, listing
 from node.exchange.events import ChangeContinued, ChangePaused, Event
 
@@ -32,6 +33,8 @@ def is_change(raw: bytes) -> bool:
     if not raw.startswith(_PREFIXES):
         return False
     command = decode_command(raw)
+    if isinstance(command, CorrectSettlement):
+        return settlement_correction.comes_alone(command)
     return listing.is_requested(getattr(command, "by", ""), getattr(command, "origin", ""))
 
 

@@ -7,8 +7,10 @@ from unittest import mock
 import msgspec
 import pytest
 
+from api.limits import chunking
 from api.ports import QueryRefused
 from api.queries import flow_values, history_lists
+from api.rest.admin import trade_corrections
 from api.schemas.trade_corrections import BustTrade as BustBody
 from node.exchange import invariants
 from node.exchange.commands import AdvanceClock, CoverDebt, Deposit, PlaceOrder, SetFund, SettleDay
@@ -185,6 +187,17 @@ async def test_settlement_correction_matches_its_preview_and_reaches_every_clien
     account.statements.popleft()
     assert await history_lists.statement(node.context, account, day) == corrected
     assert corrected.balance == 80_065 * YUAN
+
+
+async def test_a_corrections_preview_pauses_and_notices_a_trade_meanwhile(node, office, monkeypatch):
+    await trade(node, office.hers, office.his, 1, 7_000)
+    await settle(node, 6_900)
+    asked = {"prices": [{"instrument_id": COPPER, "settlement_price": 70_010}], "reason": "a typo", "dry_run": True}
+    whole = await data(office.post(SETTLEMENT, json=asked))
+    monkeypatch.setattr(chunking, "CHUNK_SIZE", 1)
+    assert await data(office.post(SETTLEMENT, json=asked)) == whole
+    monkeypatch.setattr(trade_corrections, "pause_after", lambda _: trade(node, office.hers, office.his, 1, 7_000))
+    assert (await office.post(SETTLEMENT, json=asked)).json()["error"]["name"] == "SETTLEMENT_FINAL"
 
 
 async def test_quotes_follow_corrections(node, office):

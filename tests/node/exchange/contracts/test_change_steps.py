@@ -7,10 +7,15 @@ import pytest
 from msgspec.structs import replace
 
 from node.exchange import codec, commands, invariants, rejects
+from node.exchange.admin import settlement_correction
 from node.exchange.codes import BUY, SELL
+from node.exchange.commands import SOURCE_LIMITS
 from node.exchange.contracts import change_steps, listing
 from node.exchange.events import ChangeContinued, ChangePaused, ClockAdvanced, CommandRejected, StatementCorrected
+from node.exchange.funds import clearing
 from node.exchange.machine import Machine
+from node.exchange.types import RATE_SCALE, InstrumentStatus
+from node.server.tasks.market.stepped_changes import is_change
 from tests.node.exchange.driver import YUAN, Driver, code, copper, of, outcome
 from tests.node.exchange.stream.instruments import about_instruments
 from tests.node.exchange.stream.runner import Stream
@@ -46,13 +51,14 @@ def result(machine, events):
     return accounts, instruments, told, settlements.listed, settlements.results, machine.fund.covered
 
 
-def compare(machine, command, monkeypatch):
+def compare(machine, command, monkeypatch, origin="127.0.0.1"):
     """Check that both ways agree, and return the events of the steps."""
-    command = replace(command, **REQUEST)
+    command = replace(command, **REQUEST | {"origin": origin})
     with monkeypatch.context() as patch:
         patch.setattr(change_steps, "STEPS_PER_COMMAND", 3)
         stepped, events = run(machine, command)
         patch.setattr(listing, "works_in_steps", lambda *_: False)
+        patch.setattr(settlement_correction, "comes_alone", lambda _: False)
         whole, whole_events = run(machine, command)
     assert not of(ChangePaused, whole_events)
     assert result(stepped, events) == result(whole, whole_events)
@@ -104,6 +110,66 @@ def test_random_corrections_and_margins(monkeypatch):
             seen.update(type(event).__name__ for event in events)
             seen.update(f"outcome {event.liquidation}" for event in of(StatementCorrected, events))
     assert all(seen[name] for name in ("ChangePaused", "OrderCancelled", "outcome 0", "outcome 1", "outcome 2")), seen
+
+
+def with_orders_at_the_limits(rng):
+    """Return a settled exchange whose near month collects orders for an auction, with some near either price limit."""
+    exchange = settled_exchange(rng)
+    exchange.do(commands.SetInstrumentStatus(NEAR, InstrumentStatus.AUCTION, ""))
+    near = exchange.machine.instruments[NEAR]
+    accounts = [exchange.account() for _ in range(4)]
+    for _ in range(20):
+        price = rng.choice((near.lower_limit_ticks + rng.randint(0, 99), near.upper_limit_ticks - rng.randint(0, 99)))
+        exchange.place(rng.choice(accounts), rng.choice((BUY, SELL)), 1, price, instrument=NEAR)
+    return exchange.machine
+
+
+def test_a_feeds_correction_works_in_steps(monkeypatch):
+    seen = Counter()
+    for seed in range(6):
+        rng = random.Random(seed)
+        machine = with_orders_at_the_limits(rng)
+        day = next(iter(machine.settlements.results))
+        correction = commands.CorrectSettlement(day, [(NEAR, rng.randint(6_300, 7_700))], "the feed's price")
+        seen.update(type(event).__name__ for event in compare(machine, correction, monkeypatch, SOURCE_LIMITS))
+    assert all(seen[name] for name in ("ChangePaused", "OrderCancelled", "OrderModified")), seen
+    assert is_change(codec.encode_command(replace(correction, by="U00000001", origin=SOURCE_LIMITS)))
+
+
+def source_limits(machine, rate):
+    terms = replace(machine.instruments[NEAR].terms, limit_down_rate=rate, limit_up_rate=rate)
+    return replace(commands.modification(terms), origin=SOURCE_LIMITS)
+
+
+def test_a_sources_limits_have_the_effect_of_visiting_every_holder(monkeypatch):
+    def visit_everybody(state, instrument, old_limits, events):
+        listing.move_to_limits(state, instrument, old_limits, events)
+        listing.follow_terms(state, instrument, events)
+
+    seen = Counter()
+    for seed in range(6):
+        rng = random.Random(seed)
+        machine = with_orders_at_the_limits(rng)
+        command = source_limits(machine, rng.randint(80, 105) * RATE_SCALE // 1_000)
+        quick, events = run(machine, command)
+        with monkeypatch.context() as patch:
+            patch.setattr(listing, "_follow_source_limits", visit_everybody)
+            thorough, expected = run(machine, command)
+        assert events == expected
+        assert list(quick.snapshot()) == list(thorough.snapshot())
+        seen.update(type(event).__name__ for event in events)
+    assert seen["OrderCancelled"] and seen["OrderModified"], seen
+
+
+def test_a_sources_limits_leave_the_orders_within_them_alone(monkeypatch):
+    exchange = Driver(copper(NEAR))
+    exchange.begin_day()
+    exchange.place(exchange.account(), BUY, 1, 6_900, instrument=NEAR)
+    machine = exchange.machine
+    monkeypatch.delattr(clearing, "reservation")
+    command = source_limits(machine, RATE_SCALE // 20)
+    machine.apply(machine.index + 1, machine.real_ns + 1, [codec.encode_command(command)])
+    assert machine.instruments[NEAR].upper_limit_ticks == 7_350
 
 
 def test_no_order_meets_a_half_applied_change_and_a_retry_gets_its_first_result(monkeypatch):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from node.exchange import commands, rejects
 from node.exchange.codec import encode_command
@@ -101,6 +102,14 @@ def test_its_order_leaves_the_queue_when_it_expires(market: Protected) -> None:
 def test_it_follows_a_limit_that_is_widened(market: Protected) -> None:
     market.lock()
     modify(market, limit_down_rate=200_000_000)
+    market.place(market.taker, BUY, 50, 6000)
+    assert trades(market.let_pass(8)) == [(6000, 5)]
+
+
+def test_it_follows_a_limit_that_a_feed_widens(market: Protected) -> None:
+    market.lock()
+    wider = replace(market.machine.instruments[CU].terms, limit_down_rate=200_000_000)
+    market.do(replace(commands.modification(wider), origin=commands.SOURCE_LIMITS))
     market.place(market.taker, BUY, 50, 6000)
     assert trades(market.let_pass(8)) == [(6000, 5)]
 
