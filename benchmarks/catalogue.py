@@ -62,6 +62,7 @@ BENCHMARKS: Final = {
         _of("ctp", "--rounds 1 --orders 20 --programs 3 --seconds 1", arguments="--rounds 25"),
         _of("live", "--contracts 10 20 --seconds 1 --rounds 1", 1_200),
         _of("whole_market", "--years 1 --entrants 5 --rounds 1", 1_800),
+        _of("holds", "--users 20", 1_200),
         _of("peers", "--workload synth --commands 20000"),
     )
 }

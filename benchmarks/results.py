@@ -93,7 +93,7 @@ class Results:
 
     def to_publish(self) -> list[str]:
         """Return the benchmarks of a full run: those that have a saved run, and those that the documents cite."""
-        shown = {row.benchmark for row in IN_README} | {"outages", "balancer", "reconnect", "async_client"}
+        shown = {row.benchmark for row in IN_README} | {"outages", "balancer", "reconnect", "async_client", "holds"}
         return [name for name in BENCHMARKS if name in self.runs or name in shown]
 
     def origins(self) -> list[str]:
@@ -112,6 +112,7 @@ class Results:
             *self._users(),
             *section("Reconnecting after a failover", (row[:2] for row in self._all("reconnect")), _ALONE, _RECONNECT),
             *self._whole_market(),
+            *section("The longest holds", self._holds(), ("", *_HOLD_SIZES), _HOLDS),
             *self._hour(),
             *section("Worker processes", self._workers(), ("", *_WORKER_KINDS), _WORKERS),
             *section("Backtests on bars", self._bars(), _ALONE, _BARS),
@@ -193,6 +194,17 @@ class Results:
             longest = max(blocked, key=lambda figure: figure.value)
             timeout = number(longest.peer_value or 0)
             yield _LONGEST_BLOCK.format(count=len(blocked), longest=measured(longest), timeout=timeout)
+
+    def _holds(self) -> Iterator[Sequence[str]]:
+        """Yield the five steps with the longest holds on the largest exchange."""
+        by_size: defaultdict[str, dict[str, Figure]] = defaultdict(dict)
+        for figure in self._figures("holds"):
+            size, _, step = figure.name.partition(": ")
+            by_size[size][step] = figure
+        largest = by_size[_HOLD_SIZES[-1]]
+        for step in sorted(largest, key=lambda step: largest[step].value, reverse=True)[:5]:
+            request, _, case = step.partition(", ")
+            yield f"`{request}` {case}".strip(), *(measured(by_size[size][step]) for size in _HOLD_SIZES)
 
     def _workers(self) -> Iterator[Sequence[str]]:
         ratios: defaultdict[str, dict[str, str]] = defaultdict(dict)
@@ -320,6 +332,13 @@ _WHOLE_MARKET: Final = (
 _LONGEST_BLOCK: Final = (
     "With five years of contracts and a contest of 1,000, the slowest of {count} kinds of operation blocked a node for "
     "{longest}. The election timeout is {timeout} ms."
+)
+_HOLD_SIZES: Final = ("1,000 users", "10,000 users")
+_HOLDS: Final = (
+    "A hold is the matching thread's CPU time between two polls of its sockets, in which it serves nobody. The aim is "
+    "at most 50 ms. One node gets a request for nearly every route and for the messages of `/ws` and DIFF, and each "
+    "figure includes the work that follows, such as a settlement's steps. Each user has three positions and ten "
+    "resting orders, and 1,000 are in a contest. These five were the longest; [the method](README.md#holds) has more."
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
 _DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."

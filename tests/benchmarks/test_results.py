@@ -246,7 +246,8 @@ def test_a_full_run_measures_every_row_of_the_readmes_table(tmp_path: Path) -> N
     results = Results(tmp_path)
     results.save(made("settlement", Report("", [])))
     in_readme = {"headline", "alternatives", "failover", "hung_disk"}
-    assert set(results.to_publish()) == in_readme | {"outages", "balancer", "reconnect", "async_client", "settlement"}
+    others = {"outages", "balancer", "reconnect", "async_client", "holds", "settlement"}
+    assert set(results.to_publish()) == in_readme | others
     assert results.missing("hung_disk") == ["hung disk, p50", "etcd, hung disk, p50"]
 
 
@@ -264,6 +265,15 @@ def test_the_page_puts_the_fixed_rates_beside_etcd_and_the_python_client(tmp_pat
     assert "| 5,000 per second, p99.9 | 8 ms | 4 ms | 2.00 |" in page
     assert "| The same, p99 | 30 ms |" in page and page.count("| 30 ms |") == 1
     assert "etcd: 5,000 per second offered: 7 REFUSED." in page and page.count("REFUSED") == 1
+
+
+def test_the_page_has_the_five_longest_holds_of_the_largest_exchange(tmp_path: Path) -> None:
+    figures = [Figure(f"1,000 users: GET /{number}, slowly", 9 - number, "ms") for number in range(7)]
+    figures += [Figure(f"10,000 users: GET /{number}, slowly", 10 + number, "ms") for number in range(7)]
+    results = Results(tmp_path)
+    results.save(made("holds", Report("", figures)))
+    rows = [line for line in results.page().splitlines() if "GET /" in line]
+    assert rows == [f"| `GET /{number}` slowly | {9 - number} ms | {10 + number} ms |" for number in (6, 5, 4, 3, 2)]
 
 
 def test_the_page_is_generated_from_the_saved_runs() -> None:
