@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import bcrypt
+import trio
 
 from benchmarks.users import enrolling_node
+from node.cli import main
 
 
 def _skip_hashing(password: bytes, salt: bytes) -> bytes:
@@ -13,4 +15,5 @@ def _skip_hashing(password: bytes, salt: bytes) -> bytes:
 
 if __name__ == "__main__":
     bcrypt.hashpw = _skip_hashing
-    enrolling_node.main()
+    trio.run = enrolling_node.run_with_enrolment
+    raise SystemExit(main())
