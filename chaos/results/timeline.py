@@ -283,7 +283,7 @@ def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> N
     gaps = array("d", map(operator.sub, under_load[1:], under_load))
     made.silence_s = max(gaps, default=0.0)
     for span, following in zip_longest(made.blows, made.blows[1:]):
-        if span.leader and not _is_cut_short(span, following, answered):
+        if span.leader and not span.failure and not _is_cut_short(span, following, answered):
             first = max(0, bisect_right(answered, span.from_s) - 1)
             last = len(gaps) if following is None else bisect_right(answered, following.from_s) - 1
             span.silence_s = max(gaps[first:last], default=None)

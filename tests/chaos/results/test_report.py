@@ -92,6 +92,14 @@ def test_the_failover_times_have_a_file_fault_that_came_once(tmp_path):
     assert [(kind.name, len(kind.seconds)) for kind in silences([timeline(records)])] == [("kill", 1)]
 
 
+def test_a_fault_without_effect_is_no_sample_of_the_failover_time(tmp_path):
+    a_run(tmp_path / "run")
+    records = [record for _, record in read(tmp_path / "run" / directory.HISTORY)]
+    (verified,) = (record for record in records if isinstance(record, Fault) and record.phase == "verified")
+    records[records.index(verified)] = structs.replace(verified, phase="failed", detail="it had no visible effect")
+    assert silences([timeline(records)]) == []
+
+
 def test_leader_fault_while_a_node_is_down_is_not_a_failover(tmp_path: Path) -> None:
     a_run(tmp_path / "run")
     before = [Fault(3.0, "SIGSTOP", "n3", phase) for phase in ("injected", "verified")]
