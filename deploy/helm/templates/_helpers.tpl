@@ -1,4 +1,4 @@
-{{/* The release's name is also the cluster's id, and the start of every object's name. */}}
+{{/* The release's name starts the cluster's id and every object's name. */}}
 {{- define "qaexchange.name" -}}
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,30}[a-z0-9])?$" .Release.Name) -}}
 {{- fail (printf "release name %q: use up to 32 lowercase letters, digits and hyphens, and begin with a letter" .Release.Name) -}}
