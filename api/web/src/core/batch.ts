@@ -3,7 +3,7 @@ import type { BatchResult, DryRun, OrderTable } from './api'
 import { money } from './format'
 import { instrumentOf } from './instruments'
 import { withKey } from './intention'
-import { ApiError, UnknownOutcome, call } from './session'
+import { ApiError, UnknownOutcome, call, unansweredKeys } from './session'
 import { dryRun } from './ticket'
 import { orderStatus, type Terms } from './trading'
 import { t } from './words'
@@ -102,6 +102,8 @@ export function sendRows(account_id: string, rows: Row[], show: (rows: Row[]) =>
     const keyed = rows.map((row) =>
       isToSend(row) && row.state !== 'unknown' ? { ...row, key: `${key}-${toSend.indexOf(row)}` } : row,
     )
+    const mayHaveRun = (row: Row) => unansweredKeys.has(key) || row.state === 'unknown'
+    for (const row of keyed.filter(isToSend).filter(mayHaveRun)) unansweredKeys.add(row.key)
     return sendKeyedRows(account_id, keyed, show)
   })
 }

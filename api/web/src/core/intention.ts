@@ -5,7 +5,7 @@
  */
 import { formatTime } from './format'
 import { notify } from './notifications'
-import { ApiError, UnknownOutcome, call, newId, token, unansweredKeys, user } from './session'
+import { ApiError, UnknownOutcome, call, newId, unansweredKeys, user } from './session'
 import { checksumOf, removeAttempt, storeAttempt, storedAttempts, type Attempt } from './unanswered'
 import { t } from './words'
 
@@ -13,9 +13,17 @@ const RESEND_MS = 600_000 // later, the exchange may have evicted the key, or th
 const HOLD_MS = 700 // after the response; longer than a slow double click
 const NEVER_TWICE = '.buy, .sell, .once, .remove, td button, .ends button' // these ignore the second click of a double click
 
+interface OrderOptions {
+  topic: unknown[] // the terms that a retry keeps, even if its price follows the market
+  isListed: (key: string) => boolean // the user can see that order, so she may mean a second one
+}
+
+const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next
 const tabAttempts = new Map<number, Attempt>() // by checksum; this tab still lacks an answer that another tab has got
 const releases = new Set<() => void>() // of the held buttons whose work has ended
 let pressed: Element | null = null // the button whose click is being handled
+let logins = 0 // counts logins and logouts, but not the renewals of a token
+user.subscribe(() => logins++)
 
 /** The user has declined a confirmation. A form then keeps its values. */
 export class Declined extends Error {
@@ -32,37 +40,42 @@ export function confirmOrStop(question: string): void {
 export const confirmAfterUnknown = (time_ms: number): void =>
   confirmOrStop(t('confirmAfterUnknown', formatTime(time_ms * 1e6, 'moment')))
 
+/** Ask about the unanswered requests that a new one may repeat, unless the user has already dismissed them. */
+function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attempt) => boolean): void {
+  const doubtful = () => storedAttempts().filter((attempt) => isRelated(attempt) && !attempt.isDismissed)
+  const newest = same ?? doubtful().at(-1)
+  if (!newest) return
+  confirmAfterUnknown(newest.time_ms)
+  for (const attempt of doubtful()) storeAttempt({ ...attempt, isDismissed: true })
+  if (same) removeAttempt(same)
+}
+
 /**
  * Run `send` with an idempotency key. A recent unanswered request that is sent again unchanged gets its first key.
- * If it is older, or if another request to that path is unanswered, ask first. The ticket's orders are `independent`,
- * so one never asks about another.
+ * If it is older, or if another request on its topic is unanswered, ask first. The topic is the path, except for an order.
  */
 export async function withKey<T>(
   path: string,
   body: object,
   send: (key: string) => Promise<T>,
-  { independent = false } = {},
+  order?: OrderOptions,
 ): Promise<T> {
   const checksum = checksumOf([user.peek(), path, body])
-  const stored = storedAttempts()
-  const same = tabAttempts.get(checksum) ?? stored.find((attempt) => attempt.checksum === checksum)
-  const isResend = same !== undefined && Date.now() - same.time_ms < RESEND_MS
-  if (!isResend) {
-    const others = stored.filter((attempt) => !independent && attempt.path === path && !attempt.isDismissed)
-    const doubtful = same ?? others.at(-1)
-    if (doubtful) confirmAfterUnknown(doubtful.time_ms)
-    for (const other of others) storeAttempt({ ...other, isDismissed: true })
-  }
-  const attempt = isResend ? same : { path, checksum, key: newId(), time_ms: Date.now() }
-  tabAttempts.set(checksum, attempt)
+  const topic = checksumOf(order?.topic ?? path)
+  const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
+  const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
+  if (!isResend) confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
+  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now() }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
-  const sender = token.peek()
+  tabAttempts.set(checksum, attempt)
+  const login = logins
   const markAnswered = () => {
-    if (sender !== token.peek()) return // she has logged out, and will not see the answer
+    if (login !== logins) return // she has logged out, and will not see the answer
     tabAttempts.delete(checksum)
     removeAttempt(attempt)
   }
   if (isResend) unansweredKeys.add(attempt.key)
+  if (order) ordersInFlight.add(attempt.key)
   try {
     const result = await send(attempt.key)
     markAnswered()
@@ -71,6 +84,8 @@ export async function withKey<T>(
   } catch (error) {
     if (!(error instanceof UnknownOutcome)) markAnswered()
     throw error
+  } finally {
+    ordersInFlight.delete(attempt.key)
   }
 }
 

@@ -33,6 +33,8 @@ export function orderStatus({ instrument_id, volume }: Pick<Order, 'instrument_i
 export const describeOrder = (order: Terms | Order, now: Progress): string =>
   `${orderSide(order)} ${order.instrument_id}: ${orderStatus(order, now)}`
 
+const listedOrder = (key: string) => [...orders.value.values()].find((order) => order.client_order_id === key)
+
 /** Place an order. If its response is lost, the WebSocket's report of the order counts as the response. */
 export async function submit(terms: Terms, account_id = account.value?.account_id): Promise<OrderResult | Order> {
   const hasBracket = terms.stop_loss !== undefined || terms.take_profit !== undefined
@@ -40,11 +42,12 @@ export async function submit(terms: Terms, account_id = account.value?.account_i
   const body = { account_id, ...terms }
   const send = (client_order_id: string) =>
     call<OrderResult | Order>('POST', path, { ...body, client_order_id }).catch((error: unknown) => {
-      const reported = [...orders.value.values()].find((order) => order.client_order_id === client_order_id)
+      const reported = listedOrder(client_order_id)
       if (reported && error instanceof UnknownOutcome) return reported
       throw error
     })
-  return withKey(path, body, send, { independent: true })
+  const topic = [account_id, terms.instrument_id, terms.direction]
+  return withKey(path, body, send, { topic, isListed: (key) => Boolean(listedOrder(key)) })
 }
 
 /** Send a change with an idempotency key, so that it survives a failover. A full quota of keys must not block it. */

@@ -1,6 +1,6 @@
 /**
  * The writes that have had no answer. They stay in this browser under their user's id, so they outlast a reload, a
- * closed tab and a logout. Only a request's path and checksum are stored, never its content.
+ * closed tab and a logout. Only checksums are stored, never a request's content.
  */
 import { readPreference, savePreference } from './storage'
 
@@ -8,11 +8,11 @@ const NAME = 'unanswered'
 const STORED_MAX = 100
 
 export interface Attempt {
-  path: string
-  checksum: number
+  topic: number // the checksum of what a changed retry has in common with this request
+  checksum: number // of the whole request
   key: string // the idempotency key
   time_ms: number // of the first attempt with that key
-  isDismissed?: boolean // the user has chosen to send another request to that path
+  isDismissed?: boolean // the user has chosen to send another request on that topic
 }
 
 /** Return the 32-bit FNV-1a hash of a value's JSON. `crypto.subtle` is not used because it needs HTTPS or localhost. */
@@ -24,7 +24,7 @@ export function checksumOf(value: unknown): number {
 
 export const storedAttempts = (): Attempt[] => JSON.parse(readPreference(NAME) ?? '[]')
 
-const otherAttempts = ({ checksum }: Attempt) => storedAttempts().filter((stored) => stored.checksum !== checksum)
+const otherAttempts = ({ key }: Attempt) => storedAttempts().filter((stored) => stored.key !== key)
 const save = (attempts: Attempt[]) => savePreference(NAME, JSON.stringify(attempts.slice(-STORED_MAX)))
 
 export const storeAttempt = (attempt: Attempt): void => save([...otherAttempts(attempt), attempt])
