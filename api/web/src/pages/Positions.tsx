@@ -1,9 +1,9 @@
 /** Open positions, with controls to close them in full or in part. */
 import type { Lot } from '../core/api'
 import { useDebouncedChange, useQuery } from '../core/queries'
-import { account, heldPositions, priceIn } from '../core/state'
+import { account, heldPositions } from '../core/state'
 import { accountTitle } from '../parts/ContestBar'
-import { POSITION_SIDE, profitColumn } from '../parts/columns'
+import { POSITION_SIDE, priceColumn, profitColumn } from '../parts/columns'
 import { Page, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { CloseAll, Positions } from '../parts/AccountTables'
@@ -15,7 +15,7 @@ const LOTS: Column<Lot>[] = [
   POSITION_SIDE,
   { title: 'openDay', of: (o) => o.open_day, rank: 2 },
   { title: 'volume', of: (o) => o.volume },
-  { title: 'openPrice', of: (o) => o.open_price, show: (o) => priceIn(o.instrument_id, o.open_price) },
+  priceColumn('openPrice', (o) => o.open_price),
   profitColumn('floatProfit', (o) => o.float_profit),
 ]
 

@@ -5,11 +5,11 @@ import { formatTime, money, percent, signed } from '../core/format'
 import { go } from '../core/route'
 import { save } from '../core/session'
 import { useSettledQuery } from '../core/settled'
-import { account, me, priceIn } from '../core/state'
+import { account, me } from '../core/state'
 import { orderSide, t } from '../core/words'
 import { Button } from '../parts/Button'
 import { accountTitle } from '../parts/ContestBar'
-import { POSITION_SIDE, moneyColumn } from '../parts/columns'
+import { POSITION_SIDE, moneyColumn, priceColumn } from '../parts/columns'
 import { Choice, Page, Pairs, Panel, Loading, LoadingPage, profitPair } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
 import { Paper } from '../parts/Paper'
@@ -23,7 +23,7 @@ const TRADES: Column<StatementTrade>[] = [
   },
   { title: 'instrument', of: (o) => o.instrument_id },
   { title: 'side', of: orderSide, tone: (o) => (o.direction === 'BUY' ? 'up' : 'down') },
-  { title: 'price', of: (o) => o.price, show: (o) => priceIn(o.instrument_id, o.price) },
+  priceColumn('price', (o) => o.price),
   { title: 'volume', of: (o) => o.volume },
   moneyColumn('fee', (o) => o.commission),
   moneyColumn('closeProfitMarked', (o) => o.close_profit),
@@ -33,11 +33,7 @@ const POSITIONS: Column<StatementPosition>[] = [
   { title: 'instrument', of: (o) => o.instrument_id },
   POSITION_SIDE,
   { title: 'volume', of: (o) => o.volume },
-  {
-    title: 'settlementPrice',
-    of: (o) => o.settlement_price,
-    show: (o) => priceIn(o.instrument_id, o.settlement_price),
-  },
+  priceColumn('settlementPrice', (o) => o.settlement_price),
   moneyColumn('positionProfit', (o) => o.position_profit),
   moneyColumn('margin', (o) => o.margin),
 ]

@@ -2,11 +2,10 @@
 import { useState } from 'preact/hooks'
 import type { Conditional, Order, Position, Trade } from '../core/api'
 import { isWaiting, kindOf, legsOfOrder, legsOfPosition, protectedLots } from '../core/conditionals'
-import { formatTime, price } from '../core/format'
+import { formatTime } from '../core/format'
 import { runAction, runTrade, showResult } from '../core/results'
 import { go, href } from '../core/route'
-import { instrumentOf } from '../core/instruments'
-import { heldPositions, instruments, lastPrice, orders, workingOrders } from '../core/state'
+import { heldPositions, instruments, lastPrice, orders, workingOrders, priceIn } from '../core/state'
 import { offset, switchTicket, volume as ticketVolume } from '../core/ticket'
 import {
   cancelAll,
@@ -20,11 +19,10 @@ import {
 import { inLanguage, orderSide, t, type Word } from '../core/words'
 import { Button } from './Button'
 import { bracketTarget, describeLegs } from './BracketDialog'
-import { POSITION_SIDE, moneyColumn, profitColumn } from './columns'
+import { POSITION_SIDE, moneyColumn, priceColumn, profitColumn } from './columns'
 import { List, type Column } from './List'
 import { NumberInput } from './NumberInput'
 
-export const tickOf = (id: string): number => instrumentOf(id)?.price_tick ?? 0.01
 export const InstrumentLink = ({ id }: { id: string }) => <a href={href('trade', id)}>{id}</a>
 /** Format a time, adding the date unless it is today. */
 const shortTime = (time_ns: number) => {
@@ -46,16 +44,11 @@ export const ORDERS: Column<Order>[] = [
   {
     title: 'price',
     of: (o) => o.price,
-    show: (o) => (o.price === null ? t('marketOrder') : price(o.price, tickOf(o.instrument_id))),
+    show: (o) => (o.price === null ? t('marketOrder') : priceIn(o.instrument_id, o.price)),
   },
   { title: 'volume', of: (o) => o.volume },
   { title: 'filledLots', of: (o) => o.filled_volume },
-  {
-    title: 'average',
-    of: (o) => o.average_price,
-    show: (o) => price(o.average_price, tickOf(o.instrument_id)),
-    rank: 3,
-  },
+  priceColumn('average', (o) => o.average_price, 3),
   {
     title: 'status',
     of: (o) => t(o.status as Word),
@@ -162,7 +155,7 @@ export const TRADES: Column<Trade>[] = [
     of: tradeSide,
     tone: (o) => (o.busted ? 'dim' : directionTone(o)),
   },
-  { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
+  priceColumn('price', (o) => o.price),
   { title: 'volume', of: (o) => o.volume },
   moneyColumn('fee', (o) => o.commission, 2),
   profitColumn('closeProfitByTrade', (o) => o.close_profit_by_trade ?? o.close_profit, 2),
@@ -205,12 +198,12 @@ const POSITIONS: Column<Side>[] = [
   {
     title: 'entryPrice',
     of: (o) => o.position[`open_price_${o.side}`],
-    show: (o) => price(o.position[`open_price_${o.side}`], tickOf(o.position.instrument_id)),
+    show: (o) => priceIn(o.position.instrument_id, o.position[`open_price_${o.side}`]),
   },
   {
     title: 'last',
     of: (o) => lastPrice(o.position.instrument_id),
-    show: (o) => price(lastPrice(o.position.instrument_id), tickOf(o.position.instrument_id)),
+    show: (o) => priceIn(o.position.instrument_id, lastPrice(o.position.instrument_id)),
     rank: 2,
   },
   profitColumn('floatProfit', unrealized),
@@ -292,13 +285,13 @@ export const CONDITIONALS: Column<Conditional>[] = [
   {
     title: 'trigger',
     of: (o) => o.trigger_price,
-    show: (o) => `${o.trigger_condition === 'GE' ? '≥' : '≤'} ${price(o.trigger_price, tickOf(o.instrument_id))}`,
+    show: (o) => `${o.trigger_condition === 'GE' ? '≥' : '≤'} ${priceIn(o.instrument_id, o.trigger_price)}`,
   },
   {
     title: 'price',
     rank: 2,
     of: (o) => o.limit_price,
-    show: (o) => (o.limit_price === null ? t('marketOrder') : price(o.limit_price, tickOf(o.instrument_id))),
+    show: (o) => (o.limit_price === null ? t('marketOrder') : priceIn(o.instrument_id, o.limit_price)),
   },
   {
     title: 'status',

@@ -1,5 +1,6 @@
 /** The kinds of columns that many lists have. */
 import { money, percent, signed, trend } from '../core/format'
+import { priceIn } from '../core/state'
 import { t, type Word } from '../core/words'
 import type { Column } from './List'
 
@@ -10,6 +11,17 @@ export const moneyColumn = <T>(title: Word, of: Figure<T>, rank?: Rank): Column<
   title,
   of,
   show: (row) => money(of(row)),
+  rank,
+})
+
+export const priceColumn = <T extends { instrument_id: string }>(
+  title: Word,
+  of: Figure<T>,
+  rank?: Rank,
+): Column<T> => ({
+  title,
+  of,
+  show: (row) => priceIn(row.instrument_id, of(row)),
   rank,
 })
 

@@ -1,13 +1,12 @@
 /** Any account's positions, trades, transactions and statements, for an administrator. */
 import { useState } from 'preact/hooks'
 import type { EquityCurve, Position, Trade, TradingDay, Transaction } from '../../core/api'
-import { price } from '../../core/format'
 import { usePages, useQuery } from '../../core/queries'
 import { useSettledQuery } from '../../core/settled'
-import { hasPermission } from '../../core/state'
+import { hasPermission, priceIn } from '../../core/state'
 import { t } from '../../core/words'
 import { Button } from '../../parts/Button'
-import { sides, tickOf, TRADES, type Side } from '../../parts/AccountTables'
+import { sides, TRADES, type Side } from '../../parts/AccountTables'
 import { POSITION_SIDE, moneyColumn, profitColumn } from '../../parts/columns'
 import { Loading } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
@@ -30,7 +29,7 @@ export function AccountPositions({ rows }: { rows: Position[] }) {
         {
           title: 'entryPrice',
           of: (o) => o.position[`open_price_${o.side}`],
-          show: (o) => price(o.position[`open_price_${o.side}`], tickOf(o.position.instrument_id)),
+          show: (o) => priceIn(o.position.instrument_id, o.position[`open_price_${o.side}`]),
           rank: 2,
         },
         profitColumn('floatProfit', (o) => o.position[`float_profit_${o.side}`]),

@@ -1,14 +1,15 @@
 /** Orders and trades of all accounts, and the order queue of a book. */
 import type { Order, OrderQueues, WholeTrade } from '../../core/api'
 import { useQuery, useChannel } from '../../core/queries'
-import { formatTime, price } from '../../core/format'
+import { formatTime } from '../../core/format'
 import { filter, route } from '../../core/route'
 import { instruments, loadAllInstruments } from '../../core/instruments'
-import { hasPermission } from '../../core/state'
+import { hasPermission, priceIn } from '../../core/state'
 import { t } from '../../core/words'
 import { Page, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
-import { ORDERS, tickOf } from '../../parts/AccountTables'
+import { ORDERS } from '../../parts/AccountTables'
+import { priceColumn } from '../../parts/columns'
 import { useBustLink } from './AccountRecords'
 import { personColumn } from './People'
 
@@ -71,7 +72,7 @@ export default function Market() {
             id={(one) => one.order_id}
             columns={[
               { title: 'side', of: (o) => t(o.side), tone: (o) => (o.side === 'bid' ? 'up' : 'down') },
-              { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(id)) },
+              { title: 'price', of: (o) => o.price, show: (o) => priceIn(id, o.price) },
               { title: 'volume', of: (o) => o.volume },
               personColumn<OrderQueues['bids'][number]>('account', (o) => o.account_id),
               { title: 'time', of: (o) => formatTime(o.insert_time_ns, 'moment'), rank: 2 },
@@ -93,7 +94,7 @@ export default function Market() {
       </Panel>
       {seesTrades && (
         <Panel title="trades" wide>
-          <List
+          <List<WholeTrade>
             name="trades"
             pageSize={PAGE_SIZE}
             rows={trades.data?.trades}
@@ -103,7 +104,7 @@ export default function Market() {
             columns={[
               { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment'), rank: 2 },
               { title: 'instrument', of: (o) => o.instrument_id },
-              { title: 'price', of: (o) => o.price, show: (o) => price(o.price, tickOf(o.instrument_id)) },
+              priceColumn('price', (o) => o.price),
               { title: 'volume', of: (o) => o.volume },
               personColumn<WholeTrade>('buyer', (o) => o.buy_account_id),
               personColumn<WholeTrade>('seller', (o) => o.sell_account_id),

@@ -2,15 +2,14 @@
 import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
-import { formatTime, integer, money, price } from '../../core/format'
+import { formatTime, integer, money } from '../../core/format'
 import { nameOfId, placeOfId } from '../../core/productNames'
 import { call } from '../../core/session'
 import { parseNumber } from '../../core/tables'
 import { Button } from '../../parts/Button'
-import { tickOf } from '../../parts/AccountTables'
 import { t, type Word } from '../../core/words'
 import { ActionOutput, useAction } from '../../parts/Action'
-import { moneyColumn, profitColumn } from '../../parts/columns'
+import { moneyColumn, priceColumn, profitColumn } from '../../parts/columns'
 import { Form } from '../../parts/Form'
 import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
@@ -121,7 +120,7 @@ export default function Settlement() {
       )}
       <Panel title="settlementPrices" wide>
         <ActionOutput {...saving} />
-        <List
+        <List<PriceRow>
           name="prices"
           rows={now?.prices.toSorted(byUrgency)}
           pageSize={PRICES_PER_PAGE}
@@ -132,16 +131,8 @@ export default function Settlement() {
             { title: 'instrument', of: (o) => o.instrument_id, tone: (o) => (o.needed ? 'wrong' : '') },
             { title: 'name', of: (o) => nameOfId(o.instrument_id), rank: 3 },
             { title: 'openInterest', of: (o) => o.open_interest, show: (o) => integer(o.open_interest), rank: 2 },
-            {
-              title: 'computedPrice',
-              of: (o) => o.default_price,
-              show: (o) => price(o.default_price, tickOf(o.instrument_id)),
-            },
-            {
-              title: 'override',
-              of: (o) => o.settlement_price,
-              show: (o) => price(o.settlement_price, tickOf(o.instrument_id)),
-            },
+            priceColumn('computedPrice', (o) => o.default_price),
+            priceColumn('override', (o) => o.settlement_price),
             { title: 'priceRule', of: (o) => o.source && t(`rule_${o.source}` as Word), rank: 2 },
           ]}
           actions={(one) => (
