@@ -781,7 +781,7 @@ class StatementCorrected(Event, frozen=True, tag=79):
     old_units: int
     price_units: int
     profit_units: int  # added to the settled balance
-    margin_change_units: int
+    margin_change_units: int  # added to the statement's margin
     balance_units: int  # after all prices of the command; clamped to 64 bits, like the margin
     margin_units: int
     liquidation: int  # 0: no change; 1: called off; 2: will start

@@ -30,6 +30,7 @@ from node.exchange.execution import auction, limit_priority
 from node.exchange.funds import debts, liquidation
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import holds_lots
+from node.exchange.funds.margin import Charge
 from node.exchange.funds.positions import ProductMargin
 from node.exchange.limits.idempotency import IdempotentRequest
 from node.exchange.markets.market_account import clear_orders
@@ -238,6 +239,8 @@ def account_events(
         outcome = LISTED if running is None else UNCHANGED
     elif listed if running is None else not running.everything and running.started_ns >= settled_ns:
         outcome = CALLED_OFF
+    if state.rules.keeps_settled_margins:
+        margins = _statement_margins(account, prices)
     events = []
     for name, ticks in prices.items():
         instrument = state.instruments[name]
@@ -249,6 +252,33 @@ def account_events(
             )
         )  # fmt: skip
     return events
+
+
+def _statement_margins(account: Account, prices: dict[str, int]) -> dict[str, int]:
+    """Return by how much each new price changes the margin on an account's last statement. Today's rates and today's
+    new lots do not count.
+    """
+    groups = {name: ProductMargin(product.rule) for name, product in account.products.items()}
+    for position in account.positions.values():
+        for side in (position.long, position.short):
+            charge = _settled_charge(position.instrument, side.direction)
+            groups[position.product.name].move(side.direction, charge.of(side.his_cost, side.his))
+    changes = dict.fromkeys(prices, 0)
+    for name, ticks in prices.items():
+        position = account.positions[name]
+        for side in (position.long, position.short):
+            charge = _settled_charge(position.instrument, side.direction)
+            change = charge.of(ticks * side.his, side.his) - charge.of(side.his_cost, side.his)
+            changes[name] += groups[position.product.name].move(side.direction, change)
+    return changes
+
+
+def _settled_charge(instrument: Instrument, direction: int) -> Charge:
+    """Return the margin formula of an instrument's last settlement, or the current one if that was below level 15."""
+    if not instrument.settled_margins:
+        return instrument.margin_long if direction > 0 else instrument.margin_short
+    rate, amount = instrument.settled_margins[:2] if direction > 0 else instrument.settled_margins[2:]
+    return Charge(rate, amount, instrument.tick_value)
 
 
 def _set_prices(
@@ -333,6 +363,8 @@ def resettle(state: State, account: Account, own: list[StatementCorrected]) -> N
         for side in (position.long, position.short):
             side.his_cost = position.instrument.pre_settlement_ticks * side.his
             margin += account.reprice(position, side)
+    if state.rules.keeps_settled_margins:
+        margin = sum(event.margin_change_units for event in own)
     account.correct_settled(profit)
     account.withhold(max(0, min(account.withheld + profit, account.booked())))
     old, *expiries = decode_events(account.statements[-1])

@@ -119,6 +119,7 @@ class Instrument:
         "settled_day",
         "settled_from_units",
         "settled_lower_units",
+        "settled_margins",
         "settled_ns",
         "settled_upper_units",
         "settlement_source",
@@ -157,6 +158,7 @@ class Instrument:
         self.settled_upper_units = 0
         self.settled_from_units = 0  # the settlement price before that one, from level 8
         self.settled_benchmark = ""  # the instrument from which that settlement's price was derived, from level 8
+        self.settled_margins: list[int] = []  # that settlement's long rate and amount, then short; from level 15
         self.delisted_day = 0  # the trading day of its last delisting, from level 8
         self.set_terms(terms)
         self.book = Book()

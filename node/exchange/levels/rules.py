@@ -224,6 +224,7 @@ class Rules(NamedTuple):
     rejects_reused_headers: bool = False  # the API derives a key from the Idempotency-Key header alone
     slows_unmatched: bool = False  # many liquidations without a counterparty retry less often (`unmatched`)
     samples_new_prices: bool = False  # contests check an instrument's holders only if its price has changed
+    keeps_settled_margins: bool = False  # a corrected statement's margin uses the rates of its settlement
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
 
 
@@ -577,6 +578,7 @@ FIFTEEN: Final = FOURTEEN._replace(
         "an Idempotency-Key header that is reused with another request is rejected (that request was executed)",
         "many liquidations without a counterparty retry less often, and wake when one appears (each did every second)",
         "a contest samples a contract's holders when its price changes (it did so after every trade)",
+        "a corrected statement's margin uses the rates of its settlement (it used the current ones)",
         "the audit trail has a covered debt's amount, and marks a repeated settlement (it had only the requests)",
     ),
     tracks_every_eviction=True,
@@ -595,6 +597,7 @@ FIFTEEN: Final = FOURTEEN._replace(
     rejects_reused_headers=True,
     slows_unmatched=True,
     samples_new_prices=True,
+    keeps_settled_margins=True,
     audits_outcomes=True,
 )
 

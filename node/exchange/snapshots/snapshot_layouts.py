@@ -138,7 +138,7 @@ INSTRUMENT: Final = Layout(
     "assessed_ticks assessed_volume lower_limit_ticks upper_limit_ticks band_rate matching_ticks ending "
     "settlement_source settled_day settled_ns settled_lower_units settled_upper_units "
     "settled_from_units settled_benchmark delisted_day market_volume contested has_source private_fills is_halted "
-    "sampled_ticks",
+    "sampled_ticks settled_margins",
     linked="terms venue holders book played rules schedule",
     derived="instrument_id exchange code close_takes tick_units tick_value margin_long margin_short open_fee "
     "close_fee close_today_fee median tracks_lots counts_messages",

@@ -60,6 +60,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("instruments", "band_rate"): Since(4, 0),
     ("instruments", "is_halted"): Since(15, False),
     ("instruments", "sampled_ticks"): Since(15, 0),
+    ("instruments", "settled_margins"): Since(15, []),
     ("accounts", "retired"): Since(7, False),
     ("accounts", "has_all_orders"): Since(8, False),
     ("products", "nets_orders"): Since(8, False),

@@ -414,6 +414,11 @@ def _end_day(state: State, instrument: Instrument, trading_day: int, locked: int
         instrument.settled_upper_units = upper * instrument.terms.tick_units
     if instrument.schedule is not None and not expires(instrument, sessions.expiry_cutoff(state)):
         scheduled_terms.advance(state, instrument, locked, sessions.next_trading_day(state), events)
+    if state.rules.keeps_settled_margins:
+        terms = instrument.terms
+        instrument.settled_margins = [
+            terms.margin_long_rate, terms.margin_long_amount, terms.margin_short_rate, terms.margin_short_amount
+        ]  # fmt: skip
     instrument.lower_limit_ticks, instrument.upper_limit_ticks = day_limits(instrument)
     instrument.pre_open_interest = instrument.open_interest
     if ticks:

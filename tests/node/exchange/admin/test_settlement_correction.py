@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 
 from node.exchange import commands, queries, rejects
-from node.exchange.events import OrderCancelled, RequestRepeated, SettlementCorrected, StatementCorrected
+from node.exchange.events import (
+    InstrumentModified,
+    OrderCancelled,
+    RequestRepeated,
+    SettlementCorrected,
+    StatementCorrected,
+)
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
-from node.exchange.types import InstrumentStatus, TimeCondition
+from node.exchange.types import InstrumentStatus, MarginRule, TimeCondition
 from tests.node.exchange.admin.test_trade_bust import Market
 from tests.node.exchange.contracts.test_listing import modification
 from tests.node.exchange.driver import BUY, CLOSE, SELL, YUAN, Driver, code, copper, index_future, of
@@ -249,3 +257,40 @@ def test_a_correction_reports_each_side_at_its_own_margin_rate():
     margins = {event.account_id: event.margin_units for event in of(StatementCorrected, correct(market, 7_100))}
     # Two lots of 5 tons at 71,000 are worth 710,000. The buyer needs 10% of that, and the seller 20%.
     assert (margins[market.thin], margins[market.b]) == (71_000 * YUAN, 142_000 * YUAN)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_later_rates_and_new_lots_do_not_change_a_corrected_statement(seed):
+    def margins(rng):
+        rates = {f"margin_{side}_rate": rng.randint(5, 20) * 10**7 for side in ("long", "short")}
+        return rates | {f"margin_{side}_amount": rng.choice((0, 20_000 * YUAN)) for side in ("long", "short")}
+
+    def hedged(ticks):
+        """Settle a day on which `a` bought one month and sold another. Then change the rates, and sell more."""
+        rng = random.Random(seed)
+        terms = margins(rng) | {"margin_rule": int(rng.choice(list(MarginRule)))}
+        market, other = Market(copper(**terms)), "SHFE.cu2702"
+        market.do(copper(**terms, instrument_id=other))
+        market.day = market.machine.trading_day
+        market.trade(market.a, market.b, rng.randint(1, 3), 0)
+        lots = rng.randint(1, 3)
+        market.place(market.a, SELL, lots, 7_000, instrument=other)
+        market.place(market.c, BUY, lots + 9, 7_000, instrument=other, time_condition=int(TimeCondition.GTC))
+        market.settle({market.name: ticks, other: 7_000})
+        assert isinstance(market.do(modification(market, **margins(rng)))[0], InstrumentModified)
+        market.place(market.a, SELL, rng.randint(1, 9), 7_000, instrument=other)
+        market.machine = Machine.restore(market.machine.snapshot())
+        return market
+
+    def statement(market, account_id):
+        return queries.statements(market.machine.accounts[account_id])[-1]
+
+    market, reference = hedged(6_500), hedged(7_400)
+    before = {account_id: statement(market, account_id).margin for account_id in (market.a, market.b)}
+    changes = of(StatementCorrected, correct(market, 7_400))
+    assert {event.account_id for event in changes} == before.keys()
+    for event in changes:
+        right = statement(reference, event.account_id)
+        assert statement(market, event.account_id) == right
+        assert before[event.account_id] + event.margin_change_units == right.margin  # as the history computes it
+        assert event.margin_units == reference.machine.accounts[event.account_id].margin
