@@ -14,7 +14,7 @@ from typing import Final
 from sqlglot import exp
 
 from storage.queries.literals import DAYS, TIMES, NameResolver, parse_int_literal
-from storage.queries.sql_days import align_days, note_days_beside_times
+from storage.queries.sql_days import align_days, note_days_beside_times, reject_day_arithmetic
 from storage.queries.sql_types import (
     ARITHMETIC,
     CHOICES,
@@ -23,6 +23,7 @@ from storage.queries.sql_types import (
     NUMBERS,
     TEMPORAL,
     ZONES,
+    BadSql,
     Base,
     Type,
     choices_of,
@@ -43,6 +44,10 @@ _SECONDS: Final = {"SECOND": 1, "MINUTE": 60, "HOUR": 3_600, "DAY": 86_400, "WEE
 _WHOLE_DAYS: Final = re.compile(r"(\s*[0-9]+\s*(d|day|w|week|mo|mon|month|quarter|y|year)s?,?)+\s*", re.IGNORECASE)
 _PRECISION_NS: Final = {"3": 10**6, "6": 10**3, "9": 1}
 _A_TIME: Final = "write a day like '2026-12-21' or a time like '2026-12-21 09:30:00'"
+_UNKNOWN_ZONE: Final = (
+    "a time with an offset is compared with a calculation on a time in UTC, whose zone is unknown; leave out the "
+    "offset, or calculate with `timestamp` itself, as in timestamp + INTERVAL '1 hour'"
+)
 
 
 def coerce(node: exp.Expr, names: NameResolver) -> exp.Expr:
@@ -59,6 +64,7 @@ def coerce(node: exp.Expr, names: NameResolver) -> exp.Expr:
             align_days(choices_of(node), names)
         _choose(choices_of(node))
     elif isinstance(node, ARITHMETIC):
+        reject_day_arithmetic(node)
         if isinstance(node, exp.Sub):
             note_days_beside_times([node.left, node.right], names)
         return _arithmetic(node)
@@ -215,13 +221,15 @@ def _align_moments(operands: Sequence[exp.Expr]) -> None:
 
 def _align_zones(operands: Sequence[exp.Expr]) -> None:
     """Beside timestamps in UTC, write each constant that has an offset in UTC instead of Shanghai time."""
-    variables = [operand for operand in operands if _constant_ns(operand) is None]
-    if not common_type(variables).is_utc:
+    variables = common_type([operand for operand in operands if _constant_ns(operand) is None])
+    if not (variables.is_utc or variables.is_shifted):
         return
     constants = [operand for operand in operands if _constant_ns(operand) is not None]
     for operand in constants:
         for literal in list(operand.find_all(exp.Literal)):
             if "instant_ns" in literal.meta:
+                if variables.is_shifted:
+                    raise BadSql(_UNKNOWN_ZONE)
                 literal.replace(_moment_literal(literal.meta["instant_ns"] - SHANGHAI_NS, is_date=False))
                 typed(operand, type_of(operand)._replace(is_utc=True))
 

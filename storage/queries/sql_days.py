@@ -12,7 +12,7 @@ from typing import Final
 from sqlglot import exp
 
 from storage.queries.literals import NameResolver
-from storage.queries.sql_types import MOMENTS, NUMBERS, Base, Type, refusal, type_of, typed
+from storage.queries.sql_types import MOMENTS, NUMBERS, Base, Type, constant, refusal, type_of, typed
 from storage.times import day_or_time_ns
 
 FIRST_DAY: Final = 19700102
@@ -20,6 +20,7 @@ LAST_DAY: Final = 22620101  # nanoseconds outgrow 64 bits in that year
 LAST_DAY_NS: Final = 9_214_617_600 * 10**9
 Midnight: Final = exp.TimeToUnix  # users cannot write this node, so it is free to mean "the stored time of a day"
 _TIME: Final = Type(Base.INTEGER, unit_ns=1)
+_YEAR: Final = 10_000  # in a stored day
 _NOTE: Final = (
     "a day like 20270105 and a time since 1970 are used together as plain numbers; "
     "write CAST(trading_day AS DATE) and CAST(timestamp AS TIMESTAMP) before you calculate or compare"
@@ -46,6 +47,22 @@ def note_days_beside_times(operands: Sequence[exp.Expr], names: NameResolver) ->
     """Add a note if one operand is a time and another comes from a day."""
     if any(map(_is_time, operands)) and any(map(_comes_from_day, operands)):
         names.add_note(_NOTE)
+
+
+def reject_day_arithmetic(node: exp.Binary) -> None:
+    """Raise BadSql for a sum or difference that counts days with a stored day, because 20270131 + 1 is 20270132.
+
+    Arithmetic on the digits stays, as in `trading_day - 20270000` or `trading_day - trading_day % 100`.
+    """
+    if not isinstance(node, exp.Add | exp.Sub):
+        return
+    for day, other in ((node.left, node.right), (node.right, node.left)):
+        if not type_of(day).is_day or type_of(other).base not in NUMBERS or _is_time(other):
+            continue
+        value = constant(other)
+        if isinstance(other.unnest(), exp.Mod) or (value is not None and not 0 < abs(value) < _YEAR):
+            continue
+        raise refusal(node, "a day is a number like 20270131; to count days, write CAST(trading_day AS DATE) + 1")
 
 
 def _has_other_format(operands: Sequence[exp.Expr]) -> bool:
@@ -110,7 +127,7 @@ def _is_time(node: exp.Expr) -> bool:
 
 
 def _comes_from_day(node: exp.Expr) -> bool:
-    """Return whether a number is a day, or a sum such as `trading_day + 1`."""
+    """Return whether a number is a day, or a sum such as `20270105 + 1`."""
     if type_of(node).base not in NUMBERS or _is_time(node):
         return False
     terms = node.walk(prune=lambda term: not isinstance(term, exp.Add | exp.Sub | exp.Paren | exp.Coalesce))

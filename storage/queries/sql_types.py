@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from sqlglot import exp
 
 from storage.schema import Column, Kind
+from storage.times import SHANGHAI_NS
 
 INT32_MAX: Final = 2**31 - 1
 INT64_MAX: Final = 2**63 - 1
@@ -65,6 +66,7 @@ class Type(NamedTuple):
     is_day: bool = False  # a number of the form YYYYMMDD
     unit_ns: Fraction | int = 0  # for a number that counts from 1970: 1 for `timestamp`, 1000 for `timestamp / 1000`
     is_utc: bool = False  # a stored time, or a timestamp that shows it in UTC, to which nothing has been added
+    is_shifted: bool = False  # such a time plus or minus anything but eight hours, so its zone is unknown
     is_divided: bool = False  # a number that may have a fraction from a division
     is_quotient: bool = False  # a float that would be an integer if `/` were integer division
     is_numeric: bool = False  # an integer or float for which PostgreSQL has a decimal: a sum or an average
@@ -184,6 +186,7 @@ def common_type(nodes: Sequence[exp.Expr]) -> Type:
         is_day=all(each.is_day for each in variables),
         unit_ns=first.unit_ns if all(each.unit_ns == first.unit_ns for each in variables) else 0,
         is_utc=all(each.is_utc for each in variables),
+        is_shifted=any(each.is_shifted for each in variables),
         is_divided=any(each.is_divided for each in types),
         is_quotient=base is Base.FLOAT and all(map(_is_whole, types)),
         is_numeric=any(each.is_numeric for each in types) and not any(map(_is_double, types)),
@@ -251,7 +254,7 @@ def _function(node: exp.Expr) -> Type:
     if isinstance(node, exp.TimestampTrunc):
         if type_of(node.this).base is Base.INSTANT:
             return Type(Base.INSTANT)
-        return Type(Base.TIMESTAMP, is_utc=type_of(node.this).is_utc)
+        return Type(Base.TIMESTAMP, is_utc=type_of(node.this).is_utc, is_shifted=type_of(node.this).is_shifted)
     if isinstance(node, exp.AtTimeZone):
         if type_of(node.this).base is Base.TIMESTAMP:
             return Type(Base.INSTANT)
@@ -284,7 +287,7 @@ def _cast(node: exp.Cast) -> Type:
     if target.base is Base.INTEGER and source.base in (Base.INTEGER, Base.BOOLEAN):
         target = target._replace(bound=min(source.bound, target.bound))
     if target.base in (Base.TIMESTAMP, *NUMBERS):
-        target = target._replace(is_utc=source.is_utc)
+        target = target._replace(is_utc=source.is_utc, is_shifted=source.is_shifted)
     if target.base is source.base or (target.base in NUMBERS and source.base in NUMBERS):
         return target._replace(column=source.column, is_day=source.is_day, unit_ns=source.unit_ns)
     return target
@@ -362,7 +365,7 @@ def _arithmetic(node: exp.Binary) -> Type:
         if left.base is right.base is Base.DATE:
             return _STORED[Kind.INT]
         is_difference = left.base is right.base or (left.base in MOMENTS and right.base in MOMENTS)
-        return Type(Base.INTERVAL if is_difference else common.base)
+        return Type(Base.INTERVAL) if is_difference else Type(common.base, is_shifted=_is_shifted(node))
     if common.base is not Base.INTEGER:
         result = Type(common.base, is_quotient=common.is_quotient)
     elif isinstance(node, exp.Div):
@@ -373,9 +376,26 @@ def _arithmetic(node: exp.Binary) -> Type:
     return result._replace(
         unit_ns=unit_ns,
         is_utc=bool(unit_ns) and (left.is_utc or right.is_utc) and not _may_change_zone(node),
+        is_shifted=bool(unit_ns) and _is_shifted(node),
         is_divided=isinstance(node, exp.Div) or common.is_divided,
         is_numeric=common.is_numeric,
     )
+
+
+def _is_shifted(node: exp.Binary) -> bool:
+    """Return whether this calculation moves a time in UTC, unless it gives Shanghai time by adding eight hours."""
+    for time, other in ((node.left, node.right), (node.right, node.left)):
+        if type_of(time).is_shifted:
+            return True
+        if type_of(time).is_utc and _may_change_zone(node):
+            return not (isinstance(node, exp.Add) and _is_eight_hours(other.unnest(), type_of(time).unit_ns))
+    return False
+
+
+def _is_eight_hours(node: exp.Expr, unit_ns: Fraction | int) -> bool:
+    if isinstance(node, exp.Interval):
+        return node.name == "8" and node.text("unit").upper() in ("HOUR", "HOURS")
+    return (constant(node) or 0) * unit_ns == SHANGHAI_NS
 
 
 def _may_change_zone(node: exp.Binary) -> bool:

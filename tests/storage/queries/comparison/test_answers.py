@@ -150,7 +150,7 @@ def test_a_sort_key_may_repeat_a_group_key_that_chooses_between_numbers(database
         ("1.0 / 3", "literal", pl.Decimal(38, 7), Decimal("0.3333333")),
         ("POWER(2, 3)", "literal", pl.Int32, 8),
         ("SUM(CASE WHEN seq = 0 THEN 1 ELSE 0 END)", "literal", pl.Int32, 60),
-        ("MIN(trading_day) + 2", "trading_day", pl.Int64, 20261232),
+        ("MIN(trading_day) - 20260000", "trading_day", pl.Int64, 1230),
         ("SUM(timestamp - timestamp)", "timestamp", pl.Decimal(38, 0), 0),
         ("DATE '2027-01-05' + INTERVAL '1 month'", "literal", pl.Date, date(2027, 2, 5)),
         ("CAST(MIN(timestamp) / 1000 AS TIMESTAMP)", "timestamp", pl.Datetime("us"), datetime(2026, 12, 29, 13)),

@@ -109,7 +109,7 @@ def test_plain_numbers_and_names_keep_their_meaning(databases, text):
     [
         ("CAST(timestamp / 60e9 AS BIGINT)", "FLOOR"),
         ("CAST((SELECT MAX(price / 100) FROM fills) + 1 AS INT)", "FLOOR"),
-        ("timestamp < trading_day + 1", "AS DATE"),
+        ("timestamp < trading_day + 10000", "AS DATE"),
         ("timestamp - trading_day", "AS DATE"),
         ("timestamp / 1e9 > 20270105", "AS DATE"),
         ("trading_day > 1799114400000000000", "AS DATE"),
@@ -163,3 +163,49 @@ def test_the_example_of_the_design_page():
     page = (Path(__file__).parents[4] / "storage/DESIGN.md").read_text("utf-8")
     written, translated = re.search("(.+)\n-- becomes\n(.+)", page).groups()
     assert sql.validate_sql(written, BY_NAME)[0] == translated
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "trading_day + 1",
+        "7 + trading_day",
+        "trading_day >= (SELECT MAX(trading_day) FROM fills) - 30",
+        "MAX(trading_day) - MIN(trading_day)",
+        "trading_day - LAG(trading_day) OVER (ORDER BY seq)",
+        "trading_day - ROW_NUMBER() OVER (ORDER BY seq)",
+    ],
+)
+def test_days_are_not_counted_with_their_digits(expression):
+    with pytest.raises(sql.BadSql, match="AS DATE"):
+        sql.validate_sql(f"SELECT {expression} FROM trades", BY_NAME)
+    sql.validate_sql(f"SELECT {expression.replace('trading_day', 'CAST(trading_day AS DATE)')} FROM trades", BY_NAME)
+
+
+def test_arithmetic_on_the_digits_of_a_day_stays():
+    text = "SELECT trading_day - trading_day % 100, trading_day - 10000, trading_day * 100 + 9 FROM trades"
+    sql.validate_sql(text, BY_NAME)
+
+
+@pytest.mark.parametrize(
+    "moment",
+    [
+        "(timestamp AT TIME ZONE 'UTC') + INTERVAL '1 hour'",
+        "INTERVAL '1 day' + (timestamp AT TIME ZONE 'UTC')",
+        "DATE_TRUNC('hour', CAST(timestamp AS TIMESTAMP(9)) - INTERVAL '8 hours')",
+        "CAST(timestamp + 3600000000000 AS TIMESTAMP(9))",
+        "CAST(DIV(timestamp - 60000000000, 1000) AS TIMESTAMP)",
+    ],
+)
+def test_an_offset_beside_a_shifted_time_in_utc_is_rejected(moment):
+    text = f"SELECT COUNT(*) FROM (SELECT {moment} AS moment FROM trades) t WHERE moment > "
+    with pytest.raises(sql.BadSql, match="zone is unknown"):
+        sql.validate_sql(text + "'2027-01-05 02:00:00Z'", BY_NAME)
+    sql.validate_sql(text + "'2027-01-05 02:00:00'", BY_NAME)
+
+
+@pytest.mark.parametrize(
+    "moment", ["timestamp + INTERVAL '1 hour'", "CAST(timestamp + 3600000000000 AS TIMESTAMP)", *SAME_INSTANT]
+)
+def test_an_offset_is_accepted_where_the_zone_is_known(moment):
+    sql.validate_sql(f"SELECT {moment} > '2027-01-05 02:00:00Z' FROM trades", BY_NAME)
