@@ -44,7 +44,7 @@ async def rankings(call: Call) -> Result:
     Profits are net of fees. Accounts with no trade and no profit or loss in the range come last.
 
     `pnl_ratio` is the time-weighted return, so deposits and withdrawals do not affect it. `commission` includes the
-    order fees of settled days. `volume` includes lots that expired.
+    order fees of settled days. Lots that expired count in the profit, but not in `volume` or `trade_count`.
 
     Unless you may see all accounts, other users' figures cover the whole trading days that were settled in the range.
     """
@@ -134,11 +134,11 @@ def _place(row: dict[str, Any], rank_by: str) -> tuple[Any, ...]:
 
 
 async def _traded(context: ApiContext, condition: str, account_ids: list[str] | None) -> dict[str, Row]:
-    """Sum the fills that meet an SQL condition, for the given accounts or for all."""
+    """Sum the trades that meet an SQL condition, for the given accounts or for all."""
     return await by_account(
         context,
         "SELECT account_id, COUNT(*) AS trades, SUM(volume) AS volume, SUM(fee) AS fee "
-        f"FROM {without_busts('fills')} AS kept WHERE {condition} GROUP BY account_id",
+        f"FROM {without_busts('fills')} AS kept WHERE {condition} AND source <> 'EXPIRY' GROUP BY account_id",
         {"fills": account_ids, "market_corrections": None},
     )
 

@@ -7,7 +7,7 @@ import pytest
 from node.exchange.commands import AdvanceClock, PlaceOrder, RegisterUser, SettleDay
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, client
-from tests.node.exchange.driver import BUY, SELL
+from tests.node.exchange.driver import BUY, SELL, copper
 
 pytestmark = pytest.mark.integration
 FIGURES = ("pnl", "pnl_ratio", "trade_count", "volume", "commission")
@@ -88,3 +88,16 @@ async def test_days_are_trading_days_and_idle_accounts_come_last(node):
     assert await figures(manager, first) == [(hers, 2, -35), (his, 2, -35), (idle, 0, 0), (third, 0, 0)]
     assert (await figures(ada, first))[:2] == [(hers, 2, -35), (None, 2, -35)]
     assert await figures(manager, node.machine.trading_day) == [(hers, 1, 982.5), (third, 1, -17.5), (his, 0, -1_000)]
+
+
+async def test_an_expiry_is_no_trade(node):
+    await node.raise_rules()
+    await node.apply(AdvanceClock())
+    ada, hers = await node.add_trader("ada")
+    _, his = await node.add_trader("bob")
+    day, name = node.machine.trading_day, "SHFE.cu2612"
+    await node.apply(copper(instrument_id=name, expiry_day=day))
+    await node.apply(PlaceOrder(hers, name, BUY, 0, 3, 0, 7_000), PlaceOrder(his, name, SELL, 0, 3, 0, 7_000))
+    await node.apply(SettleDay(day))
+    assert node.machine.expiry_count == 2
+    assert [(row["trade_count"], row["volume"]) for row in await ranked(node, ada)] == [(1, 3), (1, 3)]
