@@ -22,8 +22,8 @@ class PlayLive(Body, frozen=True, kw_only=True):
 
     Nothing is played unless `trading_day` is the open one. A contract that has had a snapshot since the log entry
     `after_index` gets no trades, so a repeated request trades once. `settlements` has the day's settlement prices in
-    ticks. `instruments` names contracts whose silence counts although they have had no snapshot yet. With `any_time`,
-    the source does not keep to the real trading hours and days.
+    ticks. `instruments` names all of this source's contracts, including those that have had no snapshot yet. The source
+    is silent if none of them gets one. With `any_time`, the source does not keep to the real trading hours and days.
     """
 
     trading_day: Text = ""  # The feed's trading day. Nothing is played unless it is the open one.
@@ -32,7 +32,7 @@ class PlayLive(Body, frozen=True, kw_only=True):
     snapshots: Annotated[list[LiveSnapshot], Meta(max_length=SNAPSHOTS_MAX)] = []  # noqa: RUF012
     # Pairs of a contract and its settlement price in ticks.
     settlements: Annotated[list[tuple[Text, Count]], Meta(max_length=CONTRACTS_MAX)] = []  # noqa: RUF012
-    # Contracts whose silence counts although they have had no snapshot yet.
+    # All of this source's contracts. Their silence counts apart from that of other sources.
     instruments: Contracts = []  # noqa: RUF012
     # Seconds without a snapshot after which the quotes are withdrawn.
     silence_s: Annotated[int, Meta(ge=1, le=SILENCE_S_MAX)] = SILENCE_S

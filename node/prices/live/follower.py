@@ -22,6 +22,7 @@ from qaexchange.bodies.admin.live import LiveSnapshot, LiveStatus
 log = logging.getLogger(__name__)
 
 HEARTBEAT_S: Final = 1.0
+NAMING_S: Final = 5.0  # how often a busy source names its contracts, so that a new leader knows whose they are
 PAUSE_S: Final = 0.01  # between requests, so that ticks share log entries
 RETRY_S: Final = 0.5
 REQUEST_S: Final = 5.0
@@ -79,6 +80,7 @@ class LiveMarket:
         self._is_sending = self._is_closed = False
         self._error: Exception | None = None
         self._index = 0
+        self._naming_due = 0.0
         self._note(client.play_live(silence_s=self._silence_s, any_time=any_time))
         self._load_contracts(client)
         self._recorder = None if save is None else Recorder(Path(save))
@@ -235,13 +237,14 @@ class LiveMarket:
             batch = {tracker: pending for tracker, (pending, _) in taken.items()}
             snapshots = [snapshot for _, snapshot in taken.values()]
             prices = {one: one.settlement for one in chosen if one.settlement[0] == self._day and not one.waiting}
+        names_contracts = not snapshots or time.monotonic() >= self._naming_due
         try:
             status = self._client.play_live(
                 trading_day=self._status.trading_day,
                 after_index=self._index,
                 snapshots=snapshots,
                 settlements=[(tracker.instrument_id, price) for tracker, (_, price) in prices.items()],
-                instruments=[] if snapshots else self.contracts,
+                instruments=self.contracts if names_contracts else [],
                 silence_s=self._silence_s,
                 any_time=self._any_time,
             )
@@ -249,6 +252,8 @@ class LiveMarket:
             with self._changed:
                 self._keep_newest(batch, chosen)
             raise
+        if names_contracts:
+            self._naming_due = time.monotonic() + NAMING_S
         with self._changed:
             for tracker, pending in batch.items():
                 reason = status.skipped.get(tracker.instrument_id)

@@ -2,12 +2,16 @@
 
 A new leader learns what is followed from the state, and from the source's next request. The state also
 holds the alarm, as an announcement.
+
+Silence is judged for each source, so that one source's ticks do not hide the death of another. The contracts that a
+request names together belong to one source, and so do all those that no request has named.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from datetime import date
 from typing import Final
 
@@ -55,6 +59,13 @@ TEXT: Final = (
 )
 
 
+@dataclass(eq=False)
+class _Feed:
+    """One source of live prices."""
+
+    silence_s: int = SILENCE_S
+
+
 class LivePrices:
     """Implements `api.ports.LivePort`. Keep `run` running in a task."""
 
@@ -74,8 +85,11 @@ class LivePrices:
         self._holidays = Holidays(machine, holidays)
         self._heard_ns: dict[str, int] = {}  # the followed contracts, with the time of their last snapshot
         self._withdrawn: dict[str, tuple[int, int]] = {}  # a withdrawal's number, and the index of the snapshot before
-        self._quiet_ns = 0  # since when there has been no snapshot in trading hours
-        self._silence_s, self._any_time = SILENCE_S, False
+        self._quiet_ns: dict[str, int] = {}  # by followed contract: since when it has had no snapshot in trading hours
+        self._feeds: dict[str, _Feed] = {}  # by named contract
+        self._unnamed = _Feed()
+        self._lost: set[str] = set()  # the contracts of the sources that have fallen silent
+        self._any_time = False
         self._has_adopted = False  # it has looked for the quotes that an earlier leader played
         self._has_told = False  # of this silence
         self._was_alarmed = False  # at the last check
@@ -98,8 +112,11 @@ class LivePrices:
     async def play(self, request: PlayLive, by: str) -> dict[str, str]:
         await finish_due_work(self._replica, self._machine, self._clock, CONTEST_WAIT_S)
         machine, now_ns = self._machine, self._clock.wall_ns()
-        self._silence_s, self._any_time = request.silence_s, request.any_time
+        self._unnamed.silence_s = request.silence_s
+        self._any_time = request.any_time
         self._follow(request.instruments)
+        feed = _Feed(request.silence_s)
+        self._feeds |= {name: feed for name in request.instruments if name in self._heard_ns}
         skipped = dict.fromkeys((one.instrument_id for one in request.snapshots), "")
         day = machine.trading_day
         if request.trading_day.replace("-", "") != str(day) or machine.settlements.running is not None:
@@ -117,26 +134,31 @@ class LivePrices:
             return skipped
         plays: list[PlaySnapshot] = []
         earlier: list[Command] = []
+        alive: set[_Feed] = set()
         for one in snapshots:
             if (instrument := machine.instruments.get(one.instrument_id)) is None:
                 skipped[one.instrument_id] = "the exchange cannot list it; add it with `qaexchange market create`"
                 continue
-            self._heard_ns[one.instrument_id] = self._quiet_ns = now_ns
-            self._has_told = False
+            self._heard_ns[one.instrument_id] = self._quiet_ns[one.instrument_id] = now_ns
+            alive.add(self._feed_of(one.instrument_id))
             command = self._command(instrument, one, request.after_index)
             if instrument.phase == CONTINUOUS or is_auction_result(instrument, replace(command, trades=one.trades)):
                 plays.append(command)
                 earlier += day_terms.missed_trades(instrument, one)
+        self._lost = {name for name in self._lost if self._feed_of(name) not in alive}
+        if alive and not self._lost:
+            self._has_told = False
         named = [name for name in request.instruments if self._was_played_and_is_free(name)]
         others = self._live_changes([*(one.instrument_id for one in plays), *named], is_live=True)
         others += day_terms.settlement_prices(machine, request.settlements, by)
-        if plays and (alarms := self._alarms()):
+        has_resumed = bool(plays) and not self._lost
+        if has_resumed and (alarms := self._alarms()):
             log.info("live prices have resumed")
             others += map(WithdrawAnnouncement, alarms)
         try:
             reasons = await self._submit([*earlier, *plays, *others])
         finally:
-            if plays:  # no administrator has withdrawn that alarm
+            if has_resumed:  # no administrator has withdrawn that alarm
                 self._was_alarmed = False
         for command, reason in zip(plays, reasons[len(earlier) :], strict=False):
             if reason:
@@ -148,16 +170,27 @@ class LivePrices:
     async def stop(self, instrument_ids: Sequence[str]) -> None:
         names = list(dict.fromkeys(name for name in instrument_ids if name in self._machine.instruments))
         await self._submit([*self._withdrawals(names), *self._live_changes(names, is_live=False)])
-        for name in names:
-            self._heard_ns.pop(name, None)
+        self._forget(names)
         others = (self._machine.instruments.get(name) for name in self._heard_ns)
         if not any(one is not None and is_quoted(one) for one in others):  # a living source names its own again
-            await self._leave_all()
+            await self._leave([*self._heard_ns])
 
-    async def _leave_all(self) -> None:
-        ended = self._live_changes(self._heard_ns, is_live=False)
+    async def _leave(self, names: list[str]) -> None:
+        """Stop waiting for the snapshots of these contracts, and end the alarm."""
+        ended = self._live_changes(names, is_live=False)
         await self._submit([*ended, *map(WithdrawAnnouncement, self._alarms())])
-        self._heard_ns, self._has_told, self._was_alarmed = {}, False, False
+        self._forget(names)
+        self._has_told = self._was_alarmed = False
+
+    def _forget(self, names: Iterable[str]) -> None:
+        for name in names:
+            self._heard_ns.pop(name, None)
+            self._quiet_ns.pop(name, None)
+            self._feeds.pop(name, None)
+            self._lost.discard(name)
+
+    def _feed_of(self, name: str) -> _Feed:
+        return self._feeds.get(name, self._unnamed)
 
     async def run(self) -> None:
         """Watch for silence whenever this node is the leader, until cancelled."""
@@ -172,8 +205,8 @@ class LivePrices:
         """Withdraw the quotes that have gone stale, and tell the users if the feed is lost. Raises ConsensusError."""
         machine, now_ns = self._machine, self._clock.wall_ns()
         if not self._replica.leads() or machine.generator.running:
-            self._heard_ns, self._has_adopted, self._has_told = {}, False, False
-            self._was_alarmed = False
+            self._forget([*self._heard_ns])
+            self._has_adopted = self._has_told = self._was_alarmed = False
             return
         if not self._has_adopted and self._replica.status().can_commit:
             self._has_adopted = True
@@ -182,27 +215,42 @@ class LivePrices:
             return
         if self._was_alarmed and not self._alarms():
             log.info("the alarm was withdrawn, so stops and liquidations no longer wait for live prices")
-            await self._leave_all()
+            await self._leave(sorted(self._lost or self._heard_ns))
             return
         self._was_alarmed = self.is_silent()
         await self._submit([*self._holiday_prices(), *self._first_auctions()])
-        since_ns = now_ns - self._silence_s * SECOND_NS
-        names = [name for name in self._heard_ns if self._is_open(name)]
-        closed = [name for name in names if not self._really_trades(name, now_ns)]
-        if len(closed) == len(names):
-            self._quiet_ns = now_ns
-        if self._quiet_ns > since_ns:
-            await self._submit(self._withdrawals(name for name in closed if self._heard_ns[name] <= since_ns))
-            return
-        commands = self._withdrawals(names)
-        if not (self._has_told or self._alarms()):
-            log.warning("no live prices for %d s; see docs/alerts.md#exchangelivepricessilent", self._silence_s)
+        followed: dict[_Feed, list[str]] = {}
+        for name in self._heard_ns:
+            followed.setdefault(self._feed_of(name), []).append(name)
+        commands: list[Command] = []
+        is_any_silent = False
+        for feed, names in followed.items():
+            stale, is_silent = self._find_stale(names, now_ns, now_ns - feed.silence_s * SECOND_NS)
+            commands += self._withdrawals(stale)
+            if is_silent:
+                is_any_silent = True
+                if self._lost.isdisjoint(names):
+                    text = "no live prices for %d s; see docs/alerts.md#exchangelivepricessilent"
+                    log.warning(text, feed.silence_s, extra=fields(contracts=len(names), first=names[0]))
+                self._lost.update(names)
+        if is_any_silent and not (self._has_told or self._alarms()):
             commands.append(
                 PublishAnnouncement(TITLE, TEXT, int(AnnouncementKind.TRADING), int(AnnouncementPriority.URGENT))
             )
         await self._submit(commands)
-        self._has_told = self._quiet_ns <= since_ns
-        self._was_alarmed = self.is_silent()
+        if is_any_silent:
+            self._has_told = bool(self._lost)
+            self._was_alarmed = self.is_silent()
+
+    def _find_stale(self, names: list[str], now_ns: int, since_ns: int) -> tuple[list[str], bool]:
+        """Return those of one source's contracts whose quotes must go, and whether the source has fallen silent."""
+        open_names = [name for name in names if self._is_open(name)]
+        closed = [name for name in open_names if not self._really_trades(name, now_ns)]
+        if len(closed) == len(open_names):
+            self._quiet_ns |= dict.fromkeys(names, now_ns)
+        if any(self._quiet_ns[name] > since_ns for name in names):
+            return [name for name in closed if self._heard_ns[name] <= since_ns], False
+        return open_names, True
 
     def _first_auctions(self) -> list[Command]:
         """Make the auctions of followed contracts that have never had a snapshot wait for the feed too."""
@@ -235,11 +283,10 @@ class LivePrices:
 
     def _follow(self, names: Iterable[str]) -> None:
         now_ns = self._clock.wall_ns()
-        if not self._heard_ns:
-            self._quiet_ns = now_ns
         for name in names:
             if name in self._machine.instruments:
                 self._heard_ns.setdefault(name, now_ns)
+                self._quiet_ns.setdefault(name, now_ns)
 
     def _was_followed(self, instrument: Instrument) -> bool:
         """Return True if an earlier leader played a feed in a contract. Below rules level 10, only quotes show it."""

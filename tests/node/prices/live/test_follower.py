@@ -29,6 +29,7 @@ from node.exchange.commands import (
 from node.exchange.markets.pauses import is_paused
 from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second, moment
 from node.exchange.types import Role
+from node.prices.generator.market import is_quoted
 from node.prices.live.hours import real_hours
 from node.terms.listings import date_of
 from node.terms.products import shipped
@@ -443,3 +444,24 @@ async def test_a_corrected_settlement_price_cancels_no_order_within_the_feeds_li
         await live.put(live.tick(5, pre_settlement=69_000, lower_limit=62_100, upper_limit=75_900))
         assert (live.copper.pre_settlement_ticks, live.copper.upper_limit_ticks) == (6_900, 7_590)
         assert (await live.ada.order(order.order_id)).alive
+
+
+@pytest.mark.parametrize("is_restart", [False, True], ids=["two sources", "a restart with fewer contracts"])
+async def test_a_ticking_source_does_not_hide_a_dead_one(tmp_path: Path, is_restart: bool) -> None:
+    async with live_exchange(tmp_path) as live:
+        machine = live.node.machine
+        await live.follow("cu2702", *(["cu2701"] if is_restart else []))
+        await live.put(live.tick(10, contract="cu2702"))
+        await live.move_to("10:00:01")
+        await in_thread(live.market._end)
+        abandoned = machine.instruments["SHFE.cu2702"]
+        await live.follow("cu2701")
+        for volume, clock in enumerate(("10:00:20", "10:00:40", "10:00:50"), 1):
+            await live.move_to(clock)
+            await live.put(live.tick(volume))
+            assert await live.is_alarmed() == is_paused(machine, abandoned) == (volume > 1)
+            assert is_quoted(abandoned) == (volume == 1) and len(await live.quotes()) == 2
+        assert len(machine.announcements) == 1
+        await live.node.apply(WithdrawAnnouncement(max(machine.announcements)))
+        assert not await live.is_alarmed() and not is_paused(machine, abandoned)
+        assert live.copper.played.is_live
