@@ -83,7 +83,8 @@ def liquidity(account: Account, instrument: Instrument, direction: int, closing:
 def closing_ticks(instrument: Instrument, direction: int) -> int:
     """Return the price at which any entrant can close any number of lots now, or 0 if there is none."""
     played = _played(instrument)
-    has_ended = not (instrument.has_source or played.bid_ticks or played.ask_ticks)
+    awaits_feed = played.is_live and instrument.rules.closes_await_feed
+    has_ended = not (instrument.has_source or awaits_feed or played.bid_ticks or played.ask_ticks)
     return played.final_ticks() if has_ended else played.backstop_ticks(direction)
 
 

@@ -225,6 +225,7 @@ class Rules(NamedTuple):
     slows_unmatched: bool = False  # many liquidations without a counterparty retry less often (`unmatched`)
     samples_new_prices: bool = False  # contests check an instrument's holders only if its price has changed
     keeps_settled_margins: bool = False  # a corrected statement's margin uses the rates of its settlement
+    closes_await_feed: bool = False  # an entrant's closing order waits through a live market's pause
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
 
 
@@ -579,6 +580,7 @@ FIFTEEN: Final = FOURTEEN._replace(
         "many liquidations without a counterparty retry less often, and wake when one appears (each did every second)",
         "a contest samples a contract's holders when its price changes (it did so after every trade)",
         "a corrected statement's margin uses the rates of its settlement (it used the current ones)",
+        "an entrant's close waits through a live market's break (it filled at the last price, even at a locked limit)",
         "the audit trail has a covered debt's amount, and marks a repeated settlement (it had only the requests)",
     ),
     tracks_every_eviction=True,
@@ -598,6 +600,7 @@ FIFTEEN: Final = FOURTEEN._replace(
     slows_unmatched=True,
     samples_new_prices=True,
     keeps_settled_margins=True,
+    closes_await_feed=True,
     audits_outcomes=True,
 )
 

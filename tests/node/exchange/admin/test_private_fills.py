@@ -301,3 +301,21 @@ def test_a_round_that_is_running_at_the_upgrade_keeps_its_rules() -> None:
     ada, bo = (one.account.account_id for one in cup.contest.entrants.values())
     cup.place(bo, BUY, 1, 7_000)
     assert (reasons(cup.place(ada, SELL, 1, 7_000)), cup.instrument.book.best(BUY).price_ticks) == ([], 6_998)
+
+
+@pytest.mark.parametrize("level", [14, NEWEST.level])
+def test_a_break_in_a_live_market_is_no_way_out_of_a_locked_limit(level):
+    cup = rich(level=level)
+    cup.do(commands.SetLive([CU], True))
+    at_market(cup, cup.ada, BUY, 2)
+    limit = cup.instrument.lower_limit_ticks
+    cup.quote(0, limit, (limit, 1, SELL))
+    at_market(cup, cup.ada, SELL, 1, CLOSETODAY)
+    assert cup.lots(cup.ada) == 2
+    cup.quote(0, 0)
+    at_market(cup, cup.ada, SELL, 1, CLOSETODAY)
+    held = cup.lots(cup.ada)
+    assert held == (1 if level == 14 else 2)
+    cup.do(commands.SetLive([CU], False))
+    at_market(cup, cup.ada, SELL, 1, CLOSETODAY)
+    assert cup.lots(cup.ada) == held - 1
