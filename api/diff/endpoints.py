@@ -18,7 +18,7 @@ from api.sockets.encoding import Encoding
 from api.sockets.protocol import SocketProtocol
 
 # At most one frame is queued. It must fit the initial snapshot of a full account, or of ten charts.
-OUTBOX_BYTES_MAX: Final = 32 * 1_048_576  # the first update of the largest account must fit
+OUTBOX_BYTES_MAX: Final = 32 * 1_048_576
 
 
 class _Handshake(NamedTuple):

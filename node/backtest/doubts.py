@@ -12,7 +12,7 @@ from node.backtest.statistics import Statistics, weeks_apart
 from node.recordings.contracts import is_series
 from node.recordings.model import DAILY
 from node.recordings.reader import TWO_MONTHS
-from node.recordings.rows import NO_MONTH
+from node.recordings.rows import COMPUTED, NO_MONTH
 from node.terms.listings import date_of
 from qaexchange.strategy.records import is_expiry, time_of
 
@@ -32,6 +32,13 @@ def series_warnings(engine: BacktestHost) -> Iterator[tuple[str, str]]:
             "series with a column that names each day's contract.",
             f"交易的是连续合约：{series}。若数据未复权，每次换月的跳空都会计入盈亏，adjust 也无法消除；"
             "换月也不计手续费。请改用各月份合约的 K 线，或带有每日主力合约代码的连续数据。",
+        )
+    if series := _names(engine.market.index.report.notes.get(COMPUTED, [])):
+        yield (
+            f"An adjusted series or an index stands in for its months: {series}. Nobody could trade at its prices, so "
+            "the profit, margins and fees differ from the real ones. Export the series with unadjusted prices.",
+            f"数据以复权或指数价格代替各月份合约的价格：{series}。这些价格无法成交，盈亏、保证金和手续费与实际不符。"
+            "请导出未复权的连续数据。",
         )
     if series := _names([product.key for product in engine.trader.products.values() if product.showed_gap]):
         yield (

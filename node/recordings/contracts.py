@@ -38,6 +38,7 @@ _MONTH: Final = re.compile(r"[A-Za-z](\d\d?)(0[1-9]|1[012])$")
 _OPTION: Final = re.compile(r"\d{3}-?[CP]-?\d", re.IGNORECASE)
 _INSTRUMENT_ID: Final = re.compile(r"[A-Z]{2,8}\.[A-Za-z0-9]{1,32}")
 _CONTINUOUS_MONTHS: Final = ("888", "889", "8888", "9999")
+_COMPUTED: Final = re.compile(r"^KQ\.i@|[A-Z](888|889|8888|99|L9)\b", re.IGNORECASE)
 _ORDERS, _MATCH, _TRADING = int(Phase.AUCTION_ORDER), int(Phase.AUCTION_MATCH), int(Phase.CONTINUOUS)
 _EARLY_OPENING: Final = [(33_000, 33_240, _ORDERS), (33_240, 33_300, _MATCH), (33_300, 41_400, _TRADING)]  # 09:15
 # Calendar -> (the last trading day, the end of the night session until then in seconds), oldest first.
@@ -105,6 +106,15 @@ def is_series(instrument_id: str) -> bool:
     (True, False, False)
     """
     return not instrument_id[-1].isdigit() and identify(instrument_id) is not None
+
+
+def has_computed_prices(code: str) -> bool:
+    """Return True if a vendor's symbol is that of an adjusted series or an index.
+
+    >>> [has_computed_prices(code) for code in ("RB889", "RB8888.XSGE", "KQ.i@SHFE.rb", "RB88", "RB9999.XSGE")]
+    [True, True, True, False, False]
+    """
+    return _COMPUTED.search(code) is not None
 
 
 def is_month(code: str) -> bool:

@@ -30,10 +30,17 @@ def sources(items: Iterable[Any]) -> Iterator[Path | Source]:
             yield Path(item)
         elif isinstance(item, Mapping):
             for code, frame in item.items():
-                symbol = contracts.identify(str(code))
-                yield _source(symbol.instrument_id if symbol else f"frame {quoted(code)}", frame)
+                yield _source(_name(code), frame)
         else:
             yield _source(f"frame {number}", item)
+
+
+def _name(code: object) -> str:
+    """Return the file name for a contract's frame. An adjusted series keeps its symbol, which shows what it is."""
+    symbol = contracts.identify(str(code))
+    if symbol is None:
+        return f"frame {quoted(code)}"
+    return str(code) if contracts.has_computed_prices(str(code)) else symbol.instrument_id
 
 
 def _source(name: str, frame: Any) -> Source:

@@ -36,6 +36,7 @@ LOTS_MAX: Final = 10**12
 HUGE: Final = 1e100  # CTP writes the largest float for a missing price
 BELOW_ZERO: Final = "a price is below zero, as in a series that was adjusted by differences"
 NO_MONTH: Final = "the series names no month"
+COMPUTED: Final = "the symbol is that of an adjusted series or an index, so these are not the months' real prices"
 NO_VOLUME: Final = "the volume was missing, and became 0, so an import skips the bar"
 _NEGATIVE: Final = "negative"  # a column
 _NO_VOLUME: Final = "no_volume"  # a column
@@ -179,6 +180,9 @@ class RowReader:
         rows = rows.with_columns(main=pl.when(~own.is_in(months), pl.col("main").is_in(named)).then("main"))
         has_month = pl.col("main").is_not_null()
         rows = self._keep(rows, has_month | ~has_month.any().over(own), NO_MONTH)
+        for code in rows.filter(has_month).select(own.unique(maintain_order=True)).to_series():
+            if contracts.has_computed_prices(code):
+                self._report.note(COMPUTED, code)
         rows = rows.with_columns(pl.col(IN_SERIES) | has_month)
         return rows.drop("code", "main"), rows["main"].fill_null(rows["code"])
 

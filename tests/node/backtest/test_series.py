@@ -315,3 +315,11 @@ def test_the_folder_of_a_killed_conversion_is_removed_after_a_day():
     os.utime(killed, (0, 0))
     run(RETURNING)
     assert (killed.exists(), running.exists()) == (False, True)
+
+
+@pytest.mark.parametrize("code", ["RB88", "RB9999", "RB888", "rb889.SHFE", "RB99", "RB8888.XSGE", "KQ.i@SHFE.rb"])
+def test_an_adjusted_series_that_names_its_months_gets_a_warning(code):
+    result = run(series("2409", "2409", "2410", "2410", code=code), buy)
+    assert (f"stands in for its months: {code}" in repr(result)) == (code not in ("RB88", "RB9999"))
+    assert trades(result) == trades(run(ROLLING, buy))
+    assert "continuous series was traded: SHFE.rb" in repr(run({code: daily([3500] * 3, 901)}, buy))
