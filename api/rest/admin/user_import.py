@@ -79,9 +79,15 @@ def _other_owner(machine: Machine, contact: str, user: User | None) -> str:
 
 
 def _named_account(user: User, name: str) -> Account | None:
-    """Return a user's newest account with this name. The accounts of finished contests do not count."""
-    accounts = reversed(user.accounts.values())
-    return next((account for account in accounts if account.account_name == name and not account.retired), None)
+    """Return the user's account with this name. The accounts of finished contests do not count.
+
+    Users may open more accounts with the same name. Then return the one that an import has funded, or else the newest.
+    """
+    accounts = [account for account in user.accounts.values() if account.account_name == name and not account.retired]
+    for account in accounts:
+        if _first_deposit(account) is not None:
+            return account
+    return accounts[-1] if accounts else None
 
 
 def _first_deposit(account: Account) -> int | None:
@@ -126,15 +132,17 @@ async def import_accounts(call: Call) -> Result:
     rows: list[bodies.ImportedAccount] = []
     deposits: list[Deposit | None] = []
     for row, (account, _), outcome in zip(body.rows, checked, opened, strict=False):
+        account_id = "" if account is None else account.account_id
         warnings = []
         if isinstance(outcome, Result):
-            account = machine.accounts[outcome.data["account_id"]]
+            account_id = outcome.data["account_id"]
             warnings.append(inheritance_warning(machine, outcome))
-        deposit = None if account is None else _deposit(call, account, row)
-        if deposit is not None:
-            warnings += liquidation_warnings.about_cash(machine, deposit)
+        deposit = None
+        if account_id and row.first_deposit is not None:
+            deposit, deposit_warnings = _deposit(call, account_id, row)
+            warnings += deposit_warnings
         deposits.append(deposit)
-        rows.append(bodies.ImportedAccount(account.account_id if account else "", "; ".join(filter(None, warnings))))
+        rows.append(bodies.ImportedAccount(account_id, "; ".join(filter(None, warnings))))
         await trio.lowlevel.checkpoint()
     funded = await submit_rows(call, deposits)
     receipts = [outcome.receipt for outcome in (*opened, *funded) if isinstance(outcome, Result)]
@@ -161,17 +169,24 @@ async def _check_account(call: Call, row: schemas.AccountToImport) -> tuple[Acco
     return account, trading_commands.open_account(call.context, call.principal, opening)
 
 
-def _deposit(call: Call, account: Account, row: schemas.AccountToImport) -> Deposit | None:
-    """Return the command that makes a row's first deposit, or None if there is none to make."""
-    if row.first_deposit is None or _first_deposit(account) is not None:
-        return None
-    request_id = _request_id("money", account.user, row.account_name)
-    payment = MoveFundsFor(
-        account_id=account.account_id, amount=row.first_deposit, remark=REMARK, request_id=request_id
-    )
+def _deposit(call: Call, account_id: str, row: schemas.AccountToImport) -> tuple[Deposit | None, list[str]]:
+    """Return the command that makes a row's first deposit, or None if there is none to make, and any warnings."""
+    assert row.first_deposit is not None
+    machine = call.context.machine
+    user = call.principal.user_of(machine, row.user_id, P.VIEW_ALL_ACCOUNTS)
+    account = user.accounts.get(account_id)
+    if account is None:  # an earlier import opened it, and it has since been transferred, or closed and evicted
+        return None, [f"{account_id} no longer belongs to {user.username}, so nothing was deposited"]
+    paid_units = _first_deposit(account)
+    if paid_units == 0:
+        return None, [f"{account_id} has too many transactions to find a first deposit, so nothing was deposited"]
+    if paid_units is not None:
+        return None, []
+    request_id = _request_id("money", user, row.account_name)
+    payment = MoveFundsFor(account_id=account_id, amount=row.first_deposit, remark=REMARK, request_id=request_id)
     command = admin_commands.deposit_for(call.principal, payment)
     assert isinstance(command, Deposit)
-    return command
+    return command, liquidation_warnings.about_cash(machine, command)
 
 
 def _request_id(step: str, user: User, account_name: str) -> str:

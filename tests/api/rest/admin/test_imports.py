@@ -9,11 +9,12 @@ import trio
 
 from api.rest.admin import import_batches
 from node.exchange.admin import contest_admin
-from node.exchange.commands import Deposit
+from node.exchange.commands import BindAccount, Deposit
 from node.exchange.types import FUNDS_FLOWS_KEPT, Role
 from tests.api.exchange import YUAN
 from tests.api.rest.trading.test_contests import CUP, PASSWORD, ask, client, root  # noqa: F401 (a fixture)
 
+CHECK = "/admin/import/check"
 USERS = "/admin/import/users"
 ACCOUNTS = "/admin/import/accounts"
 ENTRANTS = f"{CUP}/import-entrants"
@@ -89,8 +90,9 @@ async def test_an_account_whose_first_transactions_are_evicted_is_not_funded(nod
     user_id, account_id = await node.add_trader("ada", cash=0)
     await node.apply(*[Deposit(account_id, YUAN)] * FUNDS_FLOWS_KEPT)
     row = {"user_id": user_id, "account_name": "ada's account", "first_deposit": 5}
-    await ask(node, root, "POST", ACCOUNTS, rows=[row])
+    (done,) = (await ask(node, root, "POST", ACCOUNTS, rows=[row]))["rows"]
     assert balances(node, user_id) == [("ada's account", FUNDS_FLOWS_KEPT)]
+    assert "nothing was deposited" in done["warning"]
 
 
 @pytest.mark.parametrize("second", ["ADA", "\u0430d\u0430", "root"])
@@ -131,3 +133,25 @@ async def test_no_user_is_created_for_a_row_that_cannot_enter(node, root, cup, m
     async with client(node, root) as http:
         assert (await http.post(ENTRANTS, json={"rows": rows[2:]})).json()["error"]["name"] == "CONTEST_CONFLICT"
     assert list(node.machine.usernames) == ["root", "a", "b"]
+
+
+async def test_a_second_account_with_the_same_name_gets_no_second_first_deposit(node, root):
+    (ada,) = (await ask(node, root, "POST", USERS, rows=[person("ada")]))["rows"]
+    row = {"user_id": ada["user_id"], "account_name": "main", "first_deposit": 5}
+    (first,) = (await ask(node, root, "POST", ACCOUNTS, rows=[row]))["rows"]
+    await ask(node, ada["user_id"], "POST", "/api/account/open", account_name="main")
+    (checked,) = (await ask(node, root, "POST", CHECK, rows=[{"username": "ada", "account_name": "main"}]))["rows"]
+    await ask(node, root, "POST", ACCOUNTS, rows=[row])
+    assert balances(node, ada["user_id"]) == [("main", 5), ("main", 0)]
+    assert (checked["account_id"], checked["first_deposit"]) == (first["account_id"], 5)
+
+
+async def test_an_account_that_was_given_to_another_user_is_not_funded(node, root):
+    await node.raise_rules()
+    ada, eve = (await ask(node, root, "POST", USERS, rows=[person("ada"), person("eve")]))["rows"]
+    row = {"user_id": ada["user_id"], "account_name": "main"}
+    (opened,) = (await ask(node, root, "POST", ACCOUNTS, rows=[row]))["rows"]
+    await node.apply(BindAccount(opened["account_id"], eve["user_id"], by=root))
+    (again,) = (await ask(node, root, "POST", ACCOUNTS, rows=[row | {"first_deposit": 5}]))["rows"]
+    assert balances(node, eve["user_id"]) == [("main", 0)]
+    assert "no longer belongs to ada" in again["warning"]

@@ -93,7 +93,7 @@ class ImportedAccount(msgspec.Struct):
     """An account that an import has opened or found."""
 
     account_id: str
-    warning: str = ""  # about its freeze, its limits or its liquidation
+    warning: str = ""  # about its freeze, its limits, its liquidation, or a deposit that was not made
 
 
 class ImportedAccounts(msgspec.Struct):
