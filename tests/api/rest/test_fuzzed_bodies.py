@@ -22,7 +22,7 @@ pytestmark = pytest.mark.integration
 
 
 READING = [route for route in rest.ROUTES if route.read_body is not None and not route.allow.nodes]
-HASHING = re.compile(r"/auth/|/admin/users")  # a valid body costs 0.4 s of bcrypt
+HASHING = re.compile(r"/auth/|/admin/users|/admin/import/users")  # a valid body costs 0.4 s of bcrypt
 WORDS = (
     b"null", b"true", b"-1", b"0", b"1e400", b"1e-400", b"NaN", b"-0.0", b"9223372036854775808", b"0.00001", b'""',
     b'"\\ud800"',    b'"\\u0000"', b'"' + b"x" * 300 + b'"', b"[]", b"{}",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, get_args
 
 import httpx
 import msgspec
@@ -45,7 +45,7 @@ VALUES: dict[str, Any] = {
     "bars": [{"trading_day": "2020-01-02", "start_ns": PAST_NS, "volume": 1, **FLAT}],
     "ticks": [{"time_ns": PAST_NS}],
     "query_type": {"Sql": {"query": "SELECT * FROM order_states"}}, "format": "csv", "table": "orders",
-    "sender_comp_id": "CLIENT",
+    "sender_comp_id": "CLIENT", "request_id": "key",
 }  # fmt: skip
 
 
@@ -81,6 +81,9 @@ def required(kind: Any, ids: dict[str, Any]) -> dict[str, Any]:
             body["orders"] = [
                 {name: VALUES[name] for name in ("instrument_id", "direction", "offset", "volume", "price")}
             ]
+        if field.name == "rows":
+            list_type = get_args(field.type)[0]
+            body["rows"] = [required(get_args(list_type)[0], ids)]
     return body
 
 
