@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from api.errors import Malformed
 from node.exchange.codec import SECRET_FIELDS, describe_command
 from node.exchange.commands import Command
 
@@ -27,7 +28,8 @@ CREDENTIAL: Final = re.compile(
 _SECRET: Final = "|".join(f"[0-9A-Fa-f]{{{at}}}[G-Zg-z_-][A-Za-z0-9_-]{{{31 - at}}}" for at in range(32))
 CTP_PASSWORD: Final = re.compile(rf"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{{7}}_)(?:{_SECRET})($|[^A-Za-z0-9_-])")
 # These must match exactly in later requests.
-_KEPT_FIELDS: Final = frozenset({"request_id", "username", *SECRET_FIELDS})
+_NAMES: Final = ("request_id", "username")
+_KEPT_FIELDS: Final = frozenset({*_NAMES, *SECRET_FIELDS})
 
 
 def without_credentials(value: Any) -> Any:
@@ -44,6 +46,16 @@ def without_credentials(value: Any) -> Any:
     if isinstance(value, list) and value and isinstance(value[0], str):
         return [without_credentials(item) for item in value]
     return value
+
+
+def check_names(command: Command) -> None:
+    """Raise Malformed if a command has a key or a token in a field that cannot be redacted."""
+    for field in _NAMES:
+        if CREDENTIAL.search(getattr(command, field, "")):
+            raise Malformed(
+                f"{field}: must not contain an API key or a token, because it is stored as it is",
+                zh=f"{field} 会原样保存，不能包含 API 密钥或令牌",
+            )
 
 
 def redacted(command: Command) -> Command:

@@ -15,7 +15,7 @@ from api.context import ApiContext
 from api.errors import Refused, Unauthenticated, from_consensus
 from api.identity.permissions import Allow
 from api.identity.principal import Principal
-from api.identity.redaction import redacted
+from api.identity.redaction import check_names, redacted
 from api.limits import chunking, request_cost
 from api.ports import Trace
 from api.render.objects import ReceiptBody
@@ -161,7 +161,11 @@ class Call:
         return results + refused
 
     def _for_audit(self, command: Command) -> Command:
-        """Add the client's address and key id to an audited command, and remove any pasted keys and tokens."""
+        """Add the client's address and key id to an audited command, and remove any pasted keys and tokens.
+
+        Raises Malformed.
+        """
+        check_names(command)
         origin = self.origin
         if self.maybe_principal is not None:
             origin = origin_of(origin, self.maybe_principal.claims.grant.key_id)

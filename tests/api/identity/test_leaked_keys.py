@@ -177,3 +177,18 @@ def test_a_ctp_password_is_redacted_only_as_a_whole_word():
     rows = stored_redaction.redact_rows(AUDIT, pl.DataFrame({"subject": texts, "detail": details}))
     assert rows["subject"].to_list() == wanted
     assert [json.loads(detail) for detail in rows["detail"]] == wanted
+
+
+async def test_a_key_is_not_stored_as_a_name_or_a_request_id(node):
+    admin, _ = await node.add_trader("root", role=Role.ADMIN)
+    _, account_id = await node.add_trader("ada")
+    key = "qxk_U00000001_0123456789ab_" + 32 * "x"
+    requests = {
+        "/api/auth/register": {"username": key, "password": PASSWORD},
+        "/admin/deposit": {"account_id": account_id, "amount": 7, "request_id": key},
+    }
+    async with client(node, admin) as http:
+        for path, body in requests.items():
+            reply = await http.post(path, json=body)
+            assert reply.status_code == 400 and "must not contain an API key" in reply.text, reply.text
+    assert key not in node.machine.usernames
