@@ -4,7 +4,8 @@
 
 strace attaches to the leader and holds its `fsync` and `fdatasync` calls, so writes still reach the page cache. It
 works for both programs, whereas a preloaded library would miss Go's system calls. The outage is measured as in
-`benchmarks.failover`. This needs strace, and the right to trace processes (usually root).
+`benchmarks.failover`. strace cannot hold an asynchronous sync, so it refuses those, and a node then calls `fdatasync`.
+This needs strace, and the right to trace processes (usually root).
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ SYNCS = "fsync,fdatasync"
 @asynccontextmanager
 async def held_syncs(pid: int) -> AsyncIterator[None]:
     """Hold every sync of a process until the block ends. Raises NotInjected."""
-    command = ["strace", "-f", f"-p{pid}", "-esignal=none", f"-etrace={SYNCS}"]
+    command = ["strace", "-f", f"-p{pid}", "-esignal=none", f"-etrace={SYNCS},io_submit"]
+    command.append("-einject=io_submit:error=EAGAIN")
     command.append(f"-einject={SYNCS}:delay_enter={HELD_S}s")
     tracer = await trio.lowlevel.open_process(command, stderr=subprocess.PIPE)
     try:

@@ -44,6 +44,7 @@ from node.cli import main
 from node.history.snapshots import writer
 from node.host.config.loader import NodeConfig
 from node.server.tasks.health import api_handover
+from storage.kernel_sync import KernelSync
 from storage.snapshot_store import Incoming
 from storage.wal import SyncJob
 
@@ -70,6 +71,7 @@ def patched(steering: NodeControl) -> Iterator[None]:
         if steering.ends:
             _Failpoints(Path(steering.ends)).patch(patches)
         if steering.syncs:
+            patches.enter_context(mock.patch.object(KernelSync, "submit", lambda *_: False))  # it could not be held
             for name in ("fsync", "fdatasync"):
                 patches.enter_context(_hold(os, name, Path(steering.syncs)))
         for step, control in steering.holds.items():
@@ -168,6 +170,7 @@ class _Failpoints:
             patches.enter_context(mock.patch.object(owner, name, lambda self, *rest: wrapper(original, self, *rest)))
 
         wrap(Raft, "append", self._append)
+        wrap(SyncJob, "start", self._start_sync)
         wrap(SyncJob, "run", self._sync)
         wrap(links._Outgoing, "flush", self._flush)
         wrap(Core, "_apply", self._apply)
@@ -179,6 +182,10 @@ class _Failpoints:
         index = append(raft, command)
         self._logged_to = raft._journal.end_position
         return index
+
+    def _start_sync(self, start: Callable[..., bool], job: SyncJob, kernel: KernelSync) -> bool:
+        """Leave the sync to `run`, which has the crash points, once a crash is due."""
+        return not self._logged_to and start(job, kernel)
 
     def _sync(self, run: Callable[..., None], job: SyncJob) -> None:
         ours = 0 < self._logged_to <= job.position

@@ -252,7 +252,7 @@ MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "no-fsync",
         "syncs return without syncing",
-        _replaced(AppendFile, "datasync", lambda self: None),
+        lambda: mock.patch.multiple(AppendFile, datasync=lambda self: None, start_datasync=lambda self, kernel: False),
         quick=True,
     ),
     Mutation(

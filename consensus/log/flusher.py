@@ -1,8 +1,11 @@
-"""The thread that syncs the write-ahead log (WAL) to disk.
+"""Syncs the write-ahead log (WAL) to disk in the background.
 
 Syncing on the consensus thread would be faster on an idle disk, but would stop the whole node on a busy one. So one
 long-lived thread syncs, and the consensus thread may block on it for at most `INLINE_WAIT_S`. A slower sync is reported
 through the event loop, which costs about as much again as a fast sync.
+
+On Linux, a sync that the consensus thread blocks on goes to the kernel instead (`storage.kernel_sync`), which is
+faster. If it outlasts that wait, the sync thread takes over the waiting.
 
 At most one sync runs at a time. Appends accumulate for the next one meanwhile, which gives group commit.
 """
@@ -20,6 +23,7 @@ import trio
 from consensus.errors import Fatal
 from consensus.monitoring.latency import WAITS_S, Histogram, Latency
 from storage.errors import StorageError
+from storage.kernel_sync import open_kernel_sync
 from storage.wal import SyncJob
 
 INLINE_WAIT_S: Final = 0.002  # longest time that the event loop blocks: a twentieth of the heartbeat interval
@@ -48,6 +52,8 @@ class Flusher:
         self._wake = wake
         self.on_report: Callable[[], None] = lambda: None  # follows a sync that was reported through the event loop
         self._token = trio.lowlevel.current_trio_token()
+        self._kernel = open_kernel_sync()
+        self._kernel_began: float | None = None  # start of the running sync, if the kernel runs it
         self._jobs: queue.SimpleQueue[SyncJob | None] = queue.SimpleQueue()  # holds one job at most
         self._ran: queue.SimpleQueue[_SyncResult] = queue.SimpleQueue()  # holds one result at most
         self._awaited = False  # the trio thread is blocking on `_ran`
@@ -71,18 +77,39 @@ class Flusher:
         if self._busy or (job := self._begin()) is None:
             return
         self._busy = True
-        self._awaited = patient and self._slow < SLOW_MAX
+        self._kernel_began = None
+        if not patient or self._slow >= SLOW_MAX:
+            self._jobs.put(job)
+            return
+        began = time.perf_counter()
+        if self._kernel is not None and job.start(self._kernel):
+            self._await_kernel(job, began)
+        else:
+            self._await_thread(job)
+        self._check()
+
+    def _await_kernel(self, job: SyncJob, began: float) -> None:
+        failure: Exception | None = None
+        try:
+            if not job.wait(INLINE_WAIT_S):
+                self._kernel_began = began
+                self._jobs.put(job)
+                return
+        except Exception as error:  # after any failure, nothing more may be acknowledged
+            failure = error
+        self._done(_SyncResult(job, failure, time.perf_counter() - began))
+
+    def _await_thread(self, job: SyncJob) -> None:
+        self._awaited = True
         self._jobs.put(job)
-        if self._awaited:
-            try:
-                ran = self._ran.get(timeout=INLINE_WAIT_S)
-            except queue.Empty:
-                self._awaited = False  # the sync thread may have finished before it saw the flag change
-                self.collect()
-            else:
-                self._awaited = False
-                self._done(ran)
-            self._check()
+        try:
+            ran = self._ran.get(timeout=INLINE_WAIT_S)
+        except queue.Empty:
+            self._awaited = False  # the sync thread may have finished before it saw the flag change
+            self.collect()
+        else:
+            self._awaited = False
+            self._done(ran)
 
     def _check(self) -> None:
         if self._failure is not None:
@@ -100,7 +127,7 @@ class Flusher:
     def _work(self) -> None:
         while (job := self._jobs.get()) is not None:
             failure: BaseException | None = None
-            began = time.perf_counter()
+            began = self._kernel_began or time.perf_counter()
             try:
                 job.run()
             except BaseException as error:  # after any failure, nothing more may be acknowledged
@@ -108,6 +135,7 @@ class Flusher:
             self._ran.put(_SyncResult(job, failure, time.perf_counter() - began))
             if not self._awaited:
                 self._report(self._reported)
+        self._kernel = None  # closing it waits for the kernel, so the event loop must not do that later
         self._report(self._stopped.set)
 
     def _report(self, function: Callable[[], object]) -> None:

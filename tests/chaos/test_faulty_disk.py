@@ -19,6 +19,7 @@ import pytest
 from chaos.disk import mount
 from chaos.disk.mount import DiskError, MountedDisk
 from chaos.disk.unsynced import PAGE
+from storage.kernel_sync import open_kernel_sync
 
 pytestmark = [
     pytest.mark.integration,
@@ -161,6 +162,26 @@ def test_failed_sync_raises_and_its_data_is_not_synced_later(disk: MountedDisk) 
     disk.lose_power()
     disk.mount()
     assert (here / "old").read_bytes() == b"old"
+
+
+def test_a_sync_through_aio_is_slow_durable_or_failed_like_any_other(disk):
+    kernel = open_kernel_sync()
+    with (disk.mountpoint / "old").open("r+b") as file:
+        disk.change(sync_s=0.5)
+        os.pwrite(file.fileno(), b"new", 0)
+        assert kernel.submit(file.fileno())
+        assert not kernel.wait(0)
+        assert kernel.wait(None)
+        disk.change(sync_s=0.0, sync_fails=True)
+        os.pwrite(file.fileno(), b"bad", 0)
+        assert kernel.submit(file.fileno())
+        with pytest.raises(OSError) as failure:
+            kernel.wait(None)
+        assert failure.value.errno == errno.EIO
+    disk.change(sync_fails=False)
+    disk.lose_power()
+    disk.mount()
+    assert (disk.mountpoint / "old").read_bytes() == b"new"
 
 
 def test_full_disk_rejects_growth_but_allows_overwrites(disk: MountedDisk) -> None:

@@ -26,6 +26,12 @@ from tests.consensus.cluster import cluster, members, until
 from tests.consensus.unresponsive_peer import UnresponsivePeer
 
 
+@pytest.fixture(autouse=True)
+def syncs_in_the_thread(monkeypatch):
+    """Deny asynchronous syncs, which would pass the faults that these tests inject. `test_flusher` covers them."""
+    monkeypatch.setattr("storage.kernel_sync.KernelSync.submit", lambda *_: False)
+
+
 def replica(root: Path, machine: Chain | None = None, **changes: Any) -> Replica:
     settings = {"node": "a", "cluster": "test", "members": members(1), "data_dir": root} | changes
     config = ReplicaConfig(**settings)

@@ -65,6 +65,7 @@ class Disks:
             return SimpleNamespace(f_blocks=DISK_MEGABYTES, f_frsize=2**20, f_bavail=left, f_bfree=left)
 
         patch.setattr(os, "fdatasync", fdatasync)
+        patch.setattr("storage.kernel_sync.KernelSync.submit", lambda *_: False)
         patch.setattr(os, "statvfs", statvfs)
 
 

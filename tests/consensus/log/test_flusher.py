@@ -1,8 +1,13 @@
 """When the flusher waits for a sync inline, and when it reports completion later."""
 
+import errno
+import os
+import sys
 import threading
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
@@ -11,6 +16,8 @@ from consensus.errors import Fatal
 from consensus.log import flusher
 from consensus.log.flusher import SLOW_MAX, Flusher
 from storage.errors import WriteFailed
+from storage.kernel_sync import KernelSync
+from storage.wal import Wal
 
 
 class Disk:
@@ -27,6 +34,9 @@ class Disk:
             return None
         self.wanted -= 1
         return self
+
+    def start(self, _kernel):
+        return False
 
     def finish(self, _job: object) -> None:
         self.synced += 1
@@ -119,3 +129,128 @@ async def test_nothing_is_acknowledged_after_a_failed_sync(patience: None, patie
         syncs.kick()
     assert disk.synced == 0
     assert await syncs.stop()
+
+
+needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+
+
+class HeldContext:
+    """An AIO context whose sync ends when the test says so."""
+
+    def __init__(self):
+        self.fileno = os.eventfd(0)
+        self.callback = None
+        self.result = None
+        self.ends_at_once = False
+
+    def submit(self, _operation):
+        if self.ends_at_once:
+            self.end()
+        return 1
+
+    def end(self):
+        os.eventfd_write(self.fileno, 1)
+
+    def poll(self):
+        os.eventfd_read(self.fileno)
+
+    def process_events(self, _count):
+        self.callback(self.result)
+
+
+@pytest.fixture
+def held(monkeypatch):
+    context = HeldContext()
+    operation = SimpleNamespace(set_callback=lambda callback: setattr(context, "callback", callback))
+    aio = SimpleNamespace(Context=lambda _: context, Operation=SimpleNamespace(fdsync=lambda _: operation))
+    monkeypatch.setattr(flusher, "open_kernel_sync", lambda: KernelSync(aio))
+    yield context
+    os.close(context.fileno)
+
+
+@pytest.fixture
+def wal(tmp_path):
+    wal = Wal(tmp_path, lambda *_: None, lambda _: (), segment_bytes=4096)
+    wal.append(1, b"record")
+    yield wal
+    wal.abandon()
+
+
+@needs_linux
+async def test_the_kernel_runs_an_awaited_sync(patience, wal, monkeypatch):
+    monkeypatch.setattr(os, "fdatasync", mock.Mock())
+    syncs = Flusher(wal.begin_sync, wal.finish_sync, lambda: None)
+    for _ in range(3):
+        position = wal.append(1, b"record")
+        syncs.kick(patient=True)
+        assert wal.durable_position == position
+    assert not os.fdatasync.called
+    assert await syncs.stop()
+
+
+@needs_linux
+@pytest.mark.parametrize("denied", ["no AIO", "limit reached", "request refused"])
+async def test_the_thread_syncs_where_the_kernel_denies_aio(patience, wal, monkeypatch, denied):
+    monkeypatch.setattr(os, "fdatasync", mock.Mock())
+    if denied == "no AIO":
+        monkeypatch.setattr("caio.linux_aio", None)
+    elif denied == "limit reached":
+        monkeypatch.setattr("caio.linux_aio.Context", mock.Mock(side_effect=OSError(errno.EAGAIN, "")))
+    else:
+        submit = KernelSync.submit
+        monkeypatch.setattr(KernelSync, "submit", lambda kernel, _: submit(kernel, 1_000_000))  # not an open file
+    syncs = Flusher(wal.begin_sync, wal.finish_sync, lambda: None)
+    syncs.kick(patient=True)
+    assert wal.durable_position == wal.end_position
+    assert os.fdatasync.call_count == 1
+    assert await syncs.stop()
+
+
+@needs_linux
+async def test_the_thread_publishes_and_deletes_segments(patience, wal, tmp_path):
+    syncs = Flusher(wal.begin_sync, wal.finish_sync, lambda: None)
+    wal.append(1, bytes(4096))
+    syncs.kick(patient=True)
+    assert sorted(path.name for path in tmp_path.glob("*.wal*")) == ["00000000.wal", "00000001.wal"]
+    wal.prune(wal.end_position)
+    syncs.kick(patient=True)
+    assert [path.name for path in tmp_path.glob("*.wal*")] == ["00000001.wal"]
+    assert await syncs.stop()
+
+
+@needs_linux
+async def test_a_sync_that_hangs_in_the_kernel_blocks_nothing_and_counts_only_when_it_ends(wal, held):
+    reported = trio.Event()
+    syncs = Flusher(wal.begin_sync, wal.finish_sync, lambda: None)
+    syncs.on_report = reported.set
+    before, first = wal.durable_position, wal.end_position
+    syncs.kick(patient=True)
+    wal.append(1, b"later")
+    syncs.kick(patient=True)
+    await trio.sleep(0.02)
+    assert wal.durable_position == before
+    syncs._begin = lambda: None
+    held.result = 0
+    held.end()
+    await reported.wait()
+    assert wal.durable_position == first
+    assert await syncs.stop()
+
+
+@needs_linux
+@pytest.mark.parametrize("at_once", [True, False])
+async def test_a_sync_that_fails_in_the_kernel_is_never_repeated_or_acknowledged(wal, held, at_once):
+    woken = trio.Event()
+    syncs = Flusher(wal.begin_sync, wal.finish_sync, woken.set)
+    before = wal.durable_position
+    held.result = -errno.EIO
+    held.ends_at_once = at_once
+    with pytest.raises(Fatal, match=r"fdatasync failed: Input/output error.*No unsynced data was acknowledged"):
+        syncs.kick(patient=True)
+        held.end()
+        await woken.wait()
+        syncs.kick()
+    assert await syncs.stop()
+    with pytest.raises(WriteFailed):
+        wal.sync()
+    assert wal.durable_position == before
