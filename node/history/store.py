@@ -30,8 +30,8 @@ from typing import Final
 
 import trio
 
-from consensus.cpu_sharing import CpuSharing
 from consensus.errors import Overloaded
+from consensus.loop.cpu_sharing import CpuSharing
 from node.exchange.events import Event
 from node.exchange.machine import Machine
 from node.history.change_tail import ChangeTail

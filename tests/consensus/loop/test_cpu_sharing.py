@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from consensus import cpu_sharing
+from consensus.loop import cpu_sharing
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
