@@ -337,8 +337,9 @@ _HOLD_SIZES: Final = ("1,000 users", "10,000 users")
 _HOLDS: Final = (
     "A hold is the matching thread's CPU time between two polls of its sockets, in which it serves nobody. The aim is "
     "at most 50 ms. One node gets a request for nearly every route and for the messages of `/ws` and DIFF, and each "
-    "figure includes the work that follows, such as a settlement's steps. Each user has three positions and ten "
-    "resting orders, and 1,000 are in a contest. These five were the longest; [the method](README.md#holds) has more."
+    "figure includes the work that follows, such as a settlement's steps. Each user has three positions, ten "
+    "resting orders and a stop, and 1,000 are in a contest. These five were the longest; "
+    "[the method](README.md#holds) has more."
 )
 _RELEASE: Final = re.compile(r"\d+\.\d+\.\d+")  # comparisons with releases stay in the saved runs
 _DISTANCE: Final = "Proxies add these round trips between the nodes. Both systems have the shipped timeouts."

@@ -3,8 +3,9 @@
     python -m benchmarks.holds [--users 1000 10000] [--json]
 
 One node gets a request for every route, and for every message of /ws and DIFF. A step includes the work that follows
-it, such as a settlement's commands, liquidations, history rows and garbage collections. Each user has three positions
-and ten resting orders, all in the same three contracts. Up to 1,000 users are in a contest, and two days are settled.
+it, such as a settlement's commands, liquidations, history rows and garbage collections. Each user has three positions,
+ten resting orders and a stop, all in the same three contracts. Up to 1,000 users are in a contest, and two days are
+settled.
 """
 
 from __future__ import annotations

@@ -17,6 +17,7 @@ from node.host.config.loader import ClusterConfig
 
 BY_NAME: Final = {f"{route.method} {route.path}": route for route in ROUTES}
 QUIET_S: Final = 0.05
+TIMERS_S: Final = 1.5  # long enough for the risk checks and liquidations that follow a change
 AFTERMATH_S_MAX: Final = 15.0  # a liquidation without counterparties never ends
 
 

@@ -21,7 +21,16 @@ from node.exchange.codec import encode_command
 from node.exchange.events import CommandRejected
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
-from node.exchange.types import MONEY_SCALE, Direction, Offset, PriceType, Role, TimeCondition
+from node.exchange.types import (
+    MONEY_SCALE,
+    Comparison,
+    ConditionType,
+    Direction,
+    Offset,
+    PriceType,
+    Role,
+    TimeCondition,
+)
 from node.history.store import DIRECTORY
 from node.ops.local.cluster import PASSWORD_COST_MIN, LocalCluster, loopback_nodes
 from node.server.tasks.market.bootstrap import raise_rules_commands
@@ -30,7 +39,8 @@ from storage.engine.lsm import Lsm
 PASSWORD: Final = "a benchmark's password"  # of every user
 COPPER: Final = "SHFE.cu2701"
 MEAL: Final = "DCE.m2701"
-HELD: Final = (COPPER, MEAL, "CZCE.TA701")  # every user has a position in each
+ACID: Final = "CZCE.TA701"  # every user has a stop loss or take profit in it
+HELD: Final = (COPPER, MEAL, ACID)  # every user has a position in each
 ORDERS: Final = 10  # resting orders of each user; every second one expires with the day
 CASH: Final = 1_000_000
 SETTLED_DAYS: Final = 2
@@ -55,6 +65,7 @@ def create(folder: Path, users: int) -> LocalCluster:
             _settle(node)
         _apply(node, _trades(node.machine, accounts, HELD[-1:]))
         _apply(node, _resting_orders(node.machine, accounts))
+        _apply(node, _stops(node.machine, accounts))
         tables.flush()
     write_snapshots(config, node)
     return cluster
@@ -104,6 +115,17 @@ def _resting_orders(machine: Machine, accounts: list[str]) -> Iterator[commands.
             yield commands.PlaceOrder(
                 account_id, name, Direction.BUY, Offset.OPEN, 1, PriceType.LIMIT, ticks, condition
             )
+
+
+def _stops(machine: Machine, accounts: list[str]) -> Iterator[commands.Command]:
+    """Yield a conditional order for each account, all of which a trade at the best bid triggers."""
+    trigger = Comparison.AT_OR_BELOW, machine.instruments[ACID].pre_settlement_ticks - 10
+    for number, account_id in enumerate(accounts):
+        direction = Direction.SELL if number % 2 else Direction.BUY
+        condition = ConditionType.STOP_LOSS if number % 2 else ConditionType.TAKE_PROFIT
+        yield commands.PlaceConditional(
+            account_id, ACID, direction, Offset.CLOSE, 1, PriceType.MARKET, 0, condition, *trigger
+        )
 
 
 def _settle(node: Rebuilt) -> None:

@@ -11,7 +11,7 @@ import httpx
 import trio
 
 from benchmarks.holds import exchange, probe, staff, traders
-from benchmarks.holds.driver import BY_NAME, Driver, Hold
+from benchmarks.holds.driver import BY_NAME, TIMERS_S, Driver, Hold, require
 from node.exchange.admin.contests import public_id
 from node.ops.local.cluster import Launch, LocalCluster
 
@@ -35,6 +35,8 @@ SCENES: Final[Sequence[Scene]] = (
     ),
     (staff.play_live, staff.generate_market, staff.cancel_everything),
     (staff.run_contest, staff.play_recording),
+    (traders.log_in, traders.trigger_stops, staff.narrow_live_limits),
+    (traders.log_in, staff.expire_contract),
 )
 IDS: Final = {"instrument_id": exchange.COPPER, "product": "cu", "exchange": "SHFE", "contest_id": public_id(1)}
 START: Final = "the start"
@@ -66,8 +68,9 @@ def _play(cluster: LocalCluster, scene: Scene, path: Path, holds: dict[str, Hold
         driver.ids |= IDS
         cluster.start()
         try:
-            with driver.step(START, staff.TIMERS_S):
+            with driver.step(START, TIMERS_S):
                 trio.run(cluster.wait_until_ready, 300)
+            require(holds[START].seconds > 0, "the probe reported nothing, although the node has started")
             driver.log_in("admin")
             for part in scene:
                 part(driver)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import base64
 import time
-from typing import Final
+from typing import Any, Final
 
 from api.identity import node_tokens
 from api.identity.node_keys import NodeKeys
 from api.identity.tokens import TokenKeys
-from benchmarks.holds.driver import Driver, require
-from benchmarks.holds.exchange import CASH, COPPER, MEAL, PASSWORD
-from benchmarks.holds.traders import set_up_second_factor
+from benchmarks.holds.driver import TIMERS_S, Driver, require
+from benchmarks.holds.exchange import ACID, CASH, COPPER, MEAL, PASSWORD
+from benchmarks.holds.traders import count_stops, set_up_second_factor
 from node.exchange.admin.contests import ENTRANTS_MAX
 from node.exchange.markets.history_import import BARS_MAX, LEVELS_MAX, TICKS_MAX
 from node.exchange.types import MONEY_SCALE
@@ -20,7 +20,6 @@ from node.prices.playback.packing import Packer
 from node.recordings.model import Contract, Day, Snapshot
 from qaexchange.bodies.admin.imports import ROWS_MAX
 
-TIMERS_S: Final = 1.5  # long enough for the risk checks and liquidations that follow a change
 RECORDED_NS: Final = 1_795_399_200 * 10**9  # 2026-11-23 10:00 in Shanghai
 
 
@@ -33,6 +32,21 @@ def settle(driver: Driver) -> None:
     driver.send("POST /admin/settlement/execute", quiet_s=TIMERS_S)
     driver.send("GET /api/account/<account_id>/statement/<trading_day>")
     driver.send("GET /api/account/<account_id>/statement/<trading_day>/text")
+
+
+def expire_contract(driver: Driver) -> None:
+    """Settle the last day of a contract in which every user has a position, resting orders and a stop."""
+    day = driver.ids["trading_day"] = driver.send("GET /api/market/session")["trading_day"]
+    driver.ids["instrument_id"] = ACID
+    driver.send("PUT /admin/instrument/<instrument_id>", margin_rate=None, expiry_day=day)
+    driver.send("POST /admin/settlement/execute", case="with an expiry that concerns everybody", quiet_s=TIMERS_S)
+    require(count_stops(driver)["cancelled"] == 1, "the expiry cancelled no stop")
+    require(not _count_resting(driver, ACID), "the expiry left orders")
+
+
+def _count_resting(driver: Driver, instrument_id: str) -> int:
+    query = {"instrument_id": instrument_id, "status": "Accepted"}
+    return int(driver.send("GET /admin/market/orders", query=query)["total"])
 
 
 def change_terms(driver: Driver) -> None:
@@ -89,15 +103,22 @@ def import_history(driver: Driver) -> None:
 
 def import_users(driver: Driver) -> None:
     """Import as many users, accounts and entrants as one request may have."""
-    send = driver.send
     names = [f"imported{number}" for number in range(ROWS_MAX)]
-    send("POST /admin/import/check", rows=[{"username": name} for name in names])
+    driver.send("POST /admin/import/check", rows=[{"username": name} for name in names])
     rows = [{"username": name, "password": PASSWORD, "request_id": name} for name in names]
-    users = send("POST /admin/import/users", rows=rows)["rows"]
+    users = _import_all(driver, "POST /admin/import/users", rows)
     rows = [{"user_id": user["user_id"], "account_name": "main", "first_deposit": CASH} for user in users]
-    send("POST /admin/import/accounts", rows=rows)
+    _import_all(driver, "POST /admin/import/accounts", rows)
     rows = [{"username": user["username"], "name": user["username"], "request_id": user["user_id"]} for user in users]
-    send("POST /admin/contests/<contest_id>/import-entrants", rows=rows)
+    _import_all(driver, "POST /admin/contests/<contest_id>/import-entrants", rows)
+
+
+def _import_all(driver: Driver, name: str, rows: list[Any]) -> list[Any]:
+    """Send the rows until all are done. A request succeeds even if it ends before a row that fails."""
+    done: list[Any] = []
+    while len(done) < len(rows):
+        done += driver.send(name, rows=rows[len(done) :])["rows"]
+    return done
 
 
 def manage_accounts(driver: Driver) -> None:
@@ -206,21 +227,33 @@ def play_recording(driver: Driver) -> None:
 
 def play_live(driver: Driver) -> None:
     """Play snapshots whose settlement price and price limits differ from the contract's."""
-    day = driver.send("GET /api/market/session")["trading_day"]
-    book = {"bids": [[6_999, 5]], "asks": [[7_000, 3]], "trades": []}
-    snapshot = {"instrument_id": COPPER, "pre_settlement": 7_010, **book}
     for case, limit in (("with another settlement price", 7_711), ("with other price limits", 7_500)):
-        driver.send("POST /admin/live", trading_day=day, snapshots=[snapshot | {"upper_limit": limit}], case=case)
+        _play_snapshot(driver, case, pre_settlement=7_010, upper_limit=limit)
         copper = driver.send("GET /api/market/instrument/<instrument_id>")
         require((copper["pre_settlement"], copper["upper_limit"]) == (70_100, limit * 10), f"the feed left {copper}")
-    driver.send("POST /admin/live", trading_day=day, snapshots=[snapshot])
+    _play_snapshot(driver, pre_settlement=7_010)
     driver.send("POST /admin/live/stop")
+
+
+def narrow_live_limits(driver: Driver) -> None:
+    require(_count_resting(driver, COPPER) > 0, "the feed has no orders to cancel")
+    _play_snapshot(driver, "with a limit that cancels every order", lower_limit=6_990)
+    require(not _count_resting(driver, COPPER), "the feed's limit left orders")
+
+
+def _play_snapshot(driver: Driver, case: str = "", **prices: int) -> None:
+    day = driver.send("GET /api/market/session")["trading_day"]
+    snapshot = {"instrument_id": COPPER, "bids": [[6_999, 5]], "asks": [[7_000, 3]], "trades": [], **prices}
+    skipped = driver.send("POST /admin/live", trading_day=day, snapshots=[snapshot], case=case)["skipped"]
+    require(not skipped, f"the feed's snapshot was skipped: {skipped}")
 
 
 def cancel_everything(driver: Driver) -> None:
     driver.ids["instrument_id"] = MEAL
     narrow = {"margin_rate": None, "limit_up_rate": 0.001, "limit_down_rate": 0.001}
+    require(_count_resting(driver, MEAL) > 0, "the limits have no orders to cancel")
     driver.send("PUT /admin/instrument/<instrument_id>", **narrow, case="with limits that cancel every order")
+    require(not _count_resting(driver, MEAL), "the limits left orders")
     driver.ids["instrument_id"] = COPPER
     driver.send("POST /admin/market/halt", cancel_orders=True, case="cancelling every order")
     driver.ids["user_id"] = driver.log_in("trader")["user_id"]

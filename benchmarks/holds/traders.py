@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
+import time
 from typing import Any, Final
 
 import pyotp
 
 from api.schemas.trading import BATCH_MAX
 from benchmarks.holds import sockets
-from benchmarks.holds.driver import BY_NAME, Driver, require
-from benchmarks.holds.exchange import COPPER, HELD, MEAL, PASSWORD
+from benchmarks.holds.driver import BY_NAME, TIMERS_S, Driver, require
+from benchmarks.holds.exchange import ACID, COPPER, HELD, MEAL, PASSWORD
 
 REALM: Final = "/auth/realms/shinnytech"
 # Each read is sent once with each of these queries, or else without one.
@@ -38,10 +39,14 @@ UNMEASURED: Final = {
 }
 
 
-def start_trading(driver: Driver) -> None:
-    """Give the user `trader` a thousand resting orders, and up to a thousand trades."""
+def log_in(driver: Driver) -> None:
     driver.ids["user_id"] = driver.log_in("trader")["user_id"]
     driver.ids["account_id"] = driver.send("GET /api/user/<user_id>/accounts")["accounts"][0]["account_id"]
+
+
+def start_trading(driver: Driver) -> None:
+    """Give the user `trader` a thousand resting orders, and up to a thousand trades."""
+    log_in(driver)
     driver.send("POST /api/account/deposit", amount=10**8)
     order = {"instrument_id": MEAL, "direction": "SELL", "offset": "OPEN", "volume": 1}
     crossing = [order | {"price": 2_900, "time_condition": "IOC"}] * BATCH_MAX
@@ -77,6 +82,21 @@ def trade(driver: Driver) -> None:
     send("POST /api/order/read-table")
     send("POST /api/data/query", query_type={"Sql": {"query": "SELECT * FROM fills LIMIT 10000"}})
     send("POST /api/data/export", query_type={"Sql": {"query": "SELECT * FROM orders"}}, query={"format": "json"})
+
+
+def trigger_stops(driver: Driver) -> None:
+    """Trade at a price that triggers the stops of all users."""
+    case = "with a price that triggers everybody's stop"
+    driver.send("POST /api/order/submit", instrument_id=ACID, direction="SELL", case=case, quiet_s=TIMERS_S)
+    require(count_stops(driver)["triggered"] == 1, "the last user's stop did not trigger")
+
+
+def count_stops(driver: Driver) -> Any:
+    """Count the conditional orders of `trader` by status, once none is pending. Theirs is the last in the queue."""
+    deadline = time.monotonic() + sockets.WAIT_S
+    while (counts := driver.send("GET /api/order/conditional/statistics"))["pending"]:
+        require(time.monotonic() < deadline, "the last user's stop is still pending")
+    return counts
 
 
 def read_everything(driver: Driver) -> None:
