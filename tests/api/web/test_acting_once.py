@@ -148,5 +148,5 @@ def test_a_payment_is_booked_once_after_a_reload(open_page, market, form):
     page.reload()
     page.unroute(f"**{path}")
     pay()
-    expect(page.locator("body")).to_contain_text("It was executed only once")
+    expect(page.locator("body")).to_contain_text("was already booked at")
     assert (booked[0], call(trader, "GET", f"/api/account/{account}")["balance"]) == (200, 1_700)

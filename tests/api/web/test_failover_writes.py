@@ -46,7 +46,7 @@ def test_a_deposit_is_booked_once(open_page, market):
     form.get_by_label("Amount").fill("700")
     with leader_killed_during(page, market, "/admin/deposit"):
         form.get_by_role("button").click()
-        finish(form.locator("output"), form.locator("button"), "Done: 700")
+        finish(form.locator("output"), form.locator("button"), "700.00")  # as a repeat, or as already booked
     assert call(market.login(name), "GET", f"/api/account/{account}")["balance"] == 1_700
 
 

@@ -15,7 +15,8 @@ from tests.api.web.test_trading import go
 pytestmark = pytest.mark.integration
 
 DEPOSIT = "**/api/account/deposit"
-ONLY_ONCE = "It was executed only once"
+BOOKED = "was already booked at"
+REPEATED = "Repeated request, executed only once"
 
 
 def deposit(page, amount, **fields):
@@ -44,6 +45,21 @@ def lose_response(page, url, submit):
     page.unroute(url)
 
 
+def answer_questions(page, agree):
+    """Answer every question of the page, and return the list that collects them."""
+    questions = []
+
+    def answer(dialog):
+        questions.append(dialog.message)
+        if agree:
+            dialog.accept()
+        else:
+            dialog.dismiss()
+
+    page.on("dialog", answer)
+    return questions
+
+
 def balance(http, account):
     return call(http, "GET", f"/api/account/{account}")["balance"]
 
@@ -67,10 +83,10 @@ def test_a_payment_is_booked_once_after_a_logout(open_page, market):
     assert balance(other_http, other_account) == 1_765.43
 
     log_in_again(page, name, "account")
-    expect(deposit(page, "765.43")).to_contain_text("Equity")
+    expect(deposit(page, "765.43")).to_contain_text(BOOKED)
     assert balance(http, account) == 1_765.43
-    expect(page.locator("body")).to_contain_text(ONLY_ONCE)
-    expect(deposit(page, "765.43")).to_have_text("Done: 765.43; Equity: 2,530.86")  # after the answer, it is a new one
+    answer_questions(page, agree=True)
+    expect(deposit(page, "765.43")).to_have_text("Done: 765.43; Equity: 2,530.86")
 
 
 def test_a_payment_is_booked_once_if_its_response_arrives_after_the_logout(open_page, market):
@@ -85,7 +101,7 @@ def test_a_payment_is_booked_once_if_its_response_arrives_after_the_logout(open_
     route.fulfill(response=response)
     log_in(page, name)
     go(page, "account")
-    expect(deposit(page, "700")).to_contain_text("Equity")
+    expect(deposit(page, "700")).to_contain_text(BOOKED)
     assert balance(http, account) == 1_700
 
 
@@ -96,7 +112,7 @@ def test_a_payment_is_booked_once_from_two_tabs(open_page, market):
     second = first.context.new_page()
     second.goto(first.url)
     for page in (second, first):
-        expect(deposit(page, "700")).to_contain_text("Equity")
+        expect(deposit(page, "700")).to_contain_text(BOOKED)
         assert balance(http, account) == 1_700
 
 
@@ -108,7 +124,7 @@ def test_a_changed_or_late_payment_asks_first(open_page, market, amount, minutes
     log_in_again(page, name, "account")
     page.evaluate("ms => { const later = Date.now() + ms; Date.now = () => later }", minutes_later * 60_000)
     page.once("dialog", lambda dialog: dialog.dismiss())
-    expect(deposit(page, str(amount))).to_have_text("Cancelled. Nothing was sent.")
+    expect(deposit(page, str(amount))).to_contain_text("Nothing was sent")
     assert balance(http, account) == 1_700
     page.once("dialog", lambda dialog: dialog.accept())
     expect(deposit(page, str(amount))).to_contain_text("Equity")
@@ -141,3 +157,60 @@ def test_a_reference_is_not_stored_and_its_reuse_is_explained(open_page, market)
     page.once("dialog", lambda dialog: dialog.accept())
     expect(deposit(page, "701")).to_contain_text("You have already used the reference slip-7")
     assert balance(http, account) == 1_700
+
+
+def test_a_payment_from_another_computer_is_noticed(open_page, market):
+    _, http, account = market.trader(1_000)
+    call(market.admin(), "POST", "/admin/deposit", account_id=account, amount=5_000)
+    page = open_page(f"admin/accounts/{account}?view=manage", market.admin())
+    questions = answer_questions(page, agree=False)
+    expect(deposit(page, "5000")).to_contain_text(BOOKED)
+    assert balance(http, account) == 6_000
+    expect(deposit(page, "5000", Reference="slip-2")).to_have_text("Done: 5,000.00")
+    (question,) = questions
+    assert account in question and "5,000.00" in question and question.endswith("Book it again?")
+
+
+def test_a_second_equal_payment_is_booked_after_one_question(open_page, market):
+    _, http, account = market.trader(1_000)
+    page = open_page(f"admin/accounts/{account}?view=manage", market.admin())
+    lose_response(page, "**/admin/deposit", lambda: deposit(page, "5000"))
+    questions = answer_questions(page, agree=True)
+    expect(deposit(page, "5000")).to_have_text("Done: 5,000.00")
+    assert (balance(http, account), len(questions)) == (11_000, 1)
+
+
+def test_a_payment_that_is_not_listed_yet_is_retried_under_its_key(open_page, market):
+    _, http, account = market.trader(1_000)
+    page = open_page("account", http)
+    lose_response(page, DEPOSIT, lambda: deposit(page, "700"))
+    page.route("**/transactions?*", lambda route: route.fulfill(json={"success": True, "data": {"records": []}}))
+    expect(deposit(page, "700")).to_have_text(f"{REPEATED}: 700.00")
+    assert balance(http, account) == 1_700
+
+
+def test_no_payment_is_sent_if_the_transactions_cannot_be_read(open_page, market):
+    _, http, account = market.trader(1_000)
+    page = open_page("account", http)
+    page.route("**/transactions?*", lambda route: route.continue_(url=route.request.url + "&page=0"))
+    expect(deposit(page, "700")).to_contain_text("could not be checked, so nothing was sent")
+    assert balance(http, account) == 1_000
+
+
+@pytest.mark.parametrize(("amount", "reference", "result"), [(300, "slip-3", REPEATED), (-300, "", BOOKED)])
+def test_a_repeated_adjustment_is_not_shown_as_done(open_page, market, amount, reference, result):
+    _, http, account = market.trader(1_000)
+    page = open_page(f"admin/corrections?kind=cash&account_id={account}", market.admin())
+    for label, text in {"Amount": str(amount), "Reference": reference, "Reason": "typo"}.items():
+        page.get_by_label(label).fill(text)
+    preview, confirm = (page.get_by_role("button", name=name) for name in ("Preview", "Confirm"))
+    preview.click()
+    confirm.wait_for()
+    lose_response(page, "**/admin/corrections/cash", confirm.click)
+    preview.click()
+    confirm.click()
+    expect(page.locator("main")).to_contain_text(result)
+    expect(page.locator("main")).not_to_contain_text("Done")
+    if reference:
+        expect(page.locator("main")).not_to_contain_text("1,600")
+    assert balance(http, account) == 1_000 + amount

@@ -150,7 +150,7 @@ const TEXTS = {
   liquidationsStarted: ['新增的强平', 'Liquidations started'],
   ordersCancelled: ['撤销的委托', 'Orders cancelled'],
   reasonIsShown: ['账户持有人可以看到', 'Shown to the account owner'],
-  nothingChangedYet: ['尚未作任何更改。', 'Nothing has been changed yet.'],
+  previewChangesNothing: ['预览本身不作任何更改。', 'A preview changes nothing.'],
   confirmCorrection: ['确认更正', 'Confirm correction'],
   invalidLine: ['无法识别“{0}”，格式应为 {1}', 'Cannot read “{0}”. Expected a line like {1}'],
   withPositions: ['有持仓', 'With positions'],
@@ -429,7 +429,6 @@ const TEXTS = {
     '您已将凭证号 {0} 用于此账户的另一笔请求，本次未入账。请核对资金流水，或改用其他凭证号。',
     'You have already used the reference {0} for another request on this account, so nothing was booked now. Check its transactions, or use another reference.',
   ],
-  alreadyBooked: ['此前已入账，本次未作更改', 'Already booked; nothing was changed now'],
   removeEntrant: ['移除', 'Remove'],
   confirmRemove: [
     '移除 {0}？其比赛账户将被平仓并注销。',

@@ -27,8 +27,8 @@ user.subscribe(() => logins++)
 
 /** The user has declined a confirmation. A form then keeps its values. */
 export class Declined extends Error {
-  constructor() {
-    super(t('declined'))
+  constructor(message = t('declined')) {
+    super(message)
   }
 }
 
@@ -50,21 +50,36 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
   if (same) removeAttempt(same)
 }
 
+const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
+
+/** Forget the unanswered attempts of a request, so that it gets a new key. */
+export function forgetAttempts(path: string, body: object): void {
+  const checksum = requestChecksum(path, body)
+  tabAttempts.delete(checksum)
+  for (const attempt of storedAttempts()) if (attempt.checksum === checksum) removeAttempt(attempt)
+}
+
+/** Return the result line of a write: "Done", unless the response says that it is a repeat. */
+export const resultText = (response: { repeated?: boolean }): string => t(response.repeated ? 'repeated' : 'done')
+
 /**
  * Run `send` with an idempotency key. A recent unanswered request that is sent again unchanged gets its first key.
- * If it is older, or if another request on its topic is unanswered, ask first. The topic is the path, except for an order.
+ * If it is older, or if another request on its topic is unanswered, ask first, unless the user has just confirmed it.
+ * The topic is the path and the account, except for an order.
  */
 export async function withKey<T>(
   path: string,
   body: object,
   send: (key: string) => Promise<T>,
   order?: OrderOptions,
+  isConfirmed = false,
 ): Promise<T> {
-  const checksum = checksumOf([user.peek(), path, body])
-  const topic = checksumOf(order?.topic ?? path)
+  const checksum = requestChecksum(path, body)
+  const topic = checksumOf(order?.topic ?? [path, (body as { account_id?: string }).account_id])
   const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
-  if (!isResend) confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
+  if (!isResend && !isConfirmed)
+    confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
   const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now() }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)
@@ -90,9 +105,9 @@ export async function withKey<T>(
 }
 
 /** Send a write that must not be executed twice. Its `request_id`, if any, is a payment's reference. */
-export function callOnce<T>(path: string, body: object): Promise<T> {
+export function callOnce<T>(path: string, body: object, isConfirmed = false): Promise<T> {
   const reference = (body as { request_id?: string }).request_id
-  return withKey(path, body, async (key) => {
+  const send = async (key: string) => {
     if (!reference) return call<T>('POST', path, { ...body, request_id: key })
     if (unansweredKeys.has(key)) unansweredKeys.add(reference)
     else unansweredKeys.delete(reference) // it was unanswered for another request, if at all
@@ -100,7 +115,8 @@ export function callOnce<T>(path: string, body: object): Promise<T> {
       const isReused = error instanceof ApiError && error.body.name === 'REQUEST_ID_REUSED'
       throw isReused ? new Error(t('referenceUsed', reference)) : error
     })
-  })
+  }
+  return withKey(path, body, send, undefined, isConfirmed)
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

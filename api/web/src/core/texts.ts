@@ -93,6 +93,14 @@ export const TEXTS = {
     '本次提交与此前未收到响应的请求是同一笔，只执行了一次。',
     'This repeated a request that had no response. It was executed only once.',
   ],
+  repeated: ['重复的请求，只执行了一次', 'Repeated request, executed only once'],
+  equalPayment: ['账户 {0} 已于 {3} 入账一笔{1} {2}。', '{0}: a payment of {2} ({1}) was already booked at {3}.'],
+  bookAgain: ['{0}确定再入账一笔？', '{0} Book it again?'],
+  notBookedAgain: ['{0}本次未发送。', '{0} Nothing was sent now.'],
+  paymentUnchecked: [
+    '无法核对资金流水，本次未发送。{0}',
+    'The transactions could not be checked, so nothing was sent now. {0}',
+  ],
   confirmAfterUnknown: [
     '您在 {0} 提交的请求未收到响应，可能已经执行，请先核对。确定将本次作为新的请求提交？',
     'Your request of {0} had no response, and may have been executed. Check that first. Send this as a new request?',

@@ -1,7 +1,8 @@
 /** Funds page: balances, deposits, withdrawals, bank transfers and transactions. */
 import { useAccountRead } from '../core/accountRead'
 import type { Account as AccountSummary, Flow } from '../core/api'
-import { callOnce } from '../core/intention'
+import { callOnce, resultText } from '../core/intention'
+import { pay } from '../core/payments'
 import { useDebouncedChange, usePages, useQuery } from '../core/queries'
 import { exactMoney, formatTime, money, percent, trend, signed } from '../core/format'
 import { remarkText } from '../core/remarks'
@@ -47,24 +48,23 @@ export default function Account() {
     async ({ amount, direction, ...others }: Values) => {
       if (Number(amount) <= 0) throw new Error(t('amountNotPositive'))
       if (path === 'deposit' || direction === 'bank_in') checkDeposit(Number(amount))
-      const moved = await callOnce<{ balance: number | null }>(`/api/account/${path}`, {
-        ...others,
-        account_id: id,
-        amount: direction === 'bank_out' ? -Number(amount) : amount,
-      })
+      const body = { ...others, account_id: id, amount: direction === 'bank_out' ? -Number(amount) : amount }
+      const kind = (direction ?? path) as Flow['transaction_type']
+      const payment = { account_id: id!, transaction_type: kind, amount: Number(amount) }
+      const moved = await pay<{ balance?: number | null; repeated?: boolean }>(`/api/account/${path}`, body, payment)
       refetch()
       await reload()
-      const done = `${t('done')}: ${exactMoney(Number(amount))}`
-      return moved.balance === null ? done : `${done}; ${t('balance')}: ${money(moved.balance)}`
+      const done = `${resultText(moved)}: ${exactMoney(Number(amount))}`
+      return typeof moved.balance !== 'number' ? done : `${done}; ${t('balance')}: ${money(moved.balance)}`
     }
   const open = async (values: Values) => {
-    const made = await callOnce<{ account_id: string }>('/api/account/open', {
+    const made = await callOnce<{ account_id: string; repeated?: boolean }>('/api/account/open', {
       ...values,
       user_id: me.value!.user_id,
     })
     await reload()
     selectAccount(made.account_id)
-    return made.account_id
+    return made.repeated ? `${resultText(made)}: ${made.account_id}` : made.account_id
   }
   const mayDeposit = banks?.may_deposit ?? !id // without an account there is nobody to ask, so the exchange decides
   const movable = id && !ownContests.value?.some((one) => one.account_id === id) // a contest account's capital is fixed

@@ -1,6 +1,7 @@
 /** Account administration: positions, trades, statements, funds, freezes and limits. */
 import type { AccountRow, Order, Position } from '../../core/api'
-import { callOnce } from '../../core/intention'
+import { resultText } from '../../core/intention'
+import { pay } from '../../core/payments'
 import { usePages, useQuery } from '../../core/queries'
 import { exactMoney, money, percent } from '../../core/format'
 import { filter, go, href, route } from '../../core/route'
@@ -150,12 +151,13 @@ function One({ id }: { id: string }) {
     refetch()
     return [t('done'), warning].filter(Boolean).join('; ')
   }
-  const funds = (path: string) => async (values: Values) => {
-    if (path === '/admin/deposit') checkDeposit(Number(values.amount))
-    const { repeated } = await callOnce<{ repeated?: boolean }>(path, { ...values, account_id: id })
+  const funds = (kind: 'deposit' | 'withdraw') => async (values: Values) => {
+    const amount = Number(values.amount)
+    if (kind === 'deposit') checkDeposit(amount)
+    const payment = { account_id: id, transaction_type: kind, amount }
+    const result = await pay<{ repeated?: boolean }>(`/admin/${kind}`, { ...values, account_id: id }, payment)
     refetch()
-    const isRepeat = repeated && values.request_id // without a reference, only our own retry repeats
-    return `${t(isRepeat ? 'alreadyBooked' : 'done')}: ${exactMoney(Number(values.amount))}`
+    return `${resultText(result)}: ${exactMoney(amount)}`
   }
   const readAgain = async () => (await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)).account_info
   const saveLimits = ({ changes }: Edit<AccountRow>) => send('PUT', `/admin/accounts/${id}/limits`)(changes)
@@ -171,29 +173,31 @@ function One({ id }: { id: string }) {
   ] as const
   return (
     <Page title="accounts" heading={ownerOf(one)} about={`${one.account_name} · ${id}`}>
-      <Pairs
-        of={[
-          [
-            'owner',
-            hasPermission('ViewUsers') ? (
-              <a href={href('admin', 'users', one.user_id)}>{ownerOf(one)}</a>
-            ) : (
-              ownerOf(one)
-            ),
-          ],
-          ['status', frozen ? freezeOf(one) : statusOf(one), frozen ? 'wrong' : ''],
-          ['reason', one.freeze_reason],
-          ['riskLevel', t(one.liquidating ? 'liquidating' : (one.risk_level as Word)), riskTone],
-          ['paymentNeeded', money(data.payment_needed), data.payment_needed ? 'wrong' : ''],
-          ['balance', money(one.balance)],
-          ['available', money(one.available)],
-          ['margin', money(one.margin)],
-          ['withdrawable', exactMoney(one.withdraw_quota)],
-          ['riskRatio', percent(one.risk_ratio), one.risk_level],
-          ['fee', money(one.commission)],
-          ['workingOrders', data.orders_total],
-        ]}
-      />
+      <div class={view === 'statements' ? 'on-screen' : ''}>
+        <Pairs
+          of={[
+            [
+              'owner',
+              hasPermission('ViewUsers') ? (
+                <a href={href('admin', 'users', one.user_id)}>{ownerOf(one)}</a>
+              ) : (
+                ownerOf(one)
+              ),
+            ],
+            ['status', frozen ? freezeOf(one) : statusOf(one), frozen ? 'wrong' : ''],
+            ['reason', one.freeze_reason],
+            ['riskLevel', t(one.liquidating ? 'liquidating' : (one.risk_level as Word)), riskTone],
+            ['paymentNeeded', money(data.payment_needed), data.payment_needed ? 'wrong' : ''],
+            ['balance', money(one.balance)],
+            ['available', money(one.available)],
+            ['margin', money(one.margin)],
+            ['withdrawable', exactMoney(one.withdraw_quota)],
+            ['riskRatio', percent(one.risk_ratio), one.risk_level],
+            ['fee', money(one.commission)],
+            ['workingOrders', data.orders_total],
+          ]}
+        />
+      </div>
       <div class="tools">
         <Choice label="contestView" at={view} pick={(value) => filter('view', value)} of={views} />
       </div>
@@ -211,10 +215,10 @@ function One({ id }: { id: string }) {
           {!data.in_contest && hasPermission('DepositWithdraw') && (
             <>
               <Panel title="deposit">
-                <Form action="deposit" send={funds('/admin/deposit')} fields={[...moves]} />
+                <Form action="deposit" send={funds('deposit')} fields={[...moves]} />
               </Panel>
               <Panel title="withdraw">
-                <Form action="withdraw" send={funds('/admin/withdraw')} fields={[...moves]} />
+                <Form action="withdraw" send={funds('withdraw')} fields={[...moves]} />
               </Panel>
             </>
           )}

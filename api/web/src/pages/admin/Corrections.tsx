@@ -11,6 +11,7 @@ import type {
 } from '../../core/api'
 import { exactMoney, money, signed } from '../../core/format'
 import { callOnce } from '../../core/intention'
+import { pay } from '../../core/payments'
 import { filter, route } from '../../core/route'
 import { call } from '../../core/session'
 import { hasPermission, priceIn } from '../../core/state'
@@ -30,6 +31,7 @@ interface Kind {
   fields: Field[]
   body?: (values: Values) => object
   pinned?: (preview: never) => Values // what the confirmation takes from its preview
+  send?: (path: string, body: object, preview: never) => Promise<Outcome> // instead of `callOnce`
   show: (result: never) => ComponentChildren
 }
 
@@ -70,6 +72,8 @@ const KINDS: Kind[] = [
       { name: 'corrects', label: 'correctsEntry', type: 'number', optional: true },
       { name: 'request_id', label: 'cashReference', optional: true },
     ],
+    send: (path, body, { account_id, amount }: CashAdjusted) =>
+      pay(path, body, { account_id, transaction_type: amount < 0 ? 'withdraw' : 'deposit', amount: Math.abs(amount) }),
     show: (r: CashAdjusted) => (
       <Pairs
         of={[
@@ -250,9 +254,9 @@ function Correction({ kind }: { kind: Kind }) {
     return ''
   }
   const confirm = async () => {
-    const result = await callOnce<Outcome>(path, bodyOf(shown!.body))
-    if (result.repeated && shown!.body.request_id) return t('alreadyBooked')
-    setShown({ ...shown!, result: result.repeated ? shown!.result : result, done: true })
+    const body = bodyOf(shown!.body)
+    const result = await (kind.send?.(path, body, shown!.result as never) ?? callOnce<Outcome>(path, body))
+    setShown({ ...shown!, result, done: true })
   }
   return (
     <div class="panels">
@@ -267,7 +271,12 @@ function Correction({ kind }: { kind: Kind }) {
           />
         </div>
       </Panel>
-      {shown && (
+      {shown?.result.repeated && (
+        <Panel wide>
+          <p role="status">{t('repeated')}</p>
+        </Panel>
+      )}
+      {shown && !shown.result.repeated && (
         <Panel title={shown.done ? 'done' : 'preview'} wide>
           {kind.show(shown.result as never)}
           {shown.result.warning && (
@@ -279,7 +288,7 @@ function Correction({ kind }: { kind: Kind }) {
             <p role="status">{t('corrected')}</p>
           ) : (
             <Form action="confirmCorrection" fields={[]} send={confirm}>
-              <p class="dim">{t('nothingChangedYet')}</p>
+              <p class="dim">{t('previewChangesNothing')}</p>
             </Form>
           )}
         </Panel>

@@ -1,6 +1,6 @@
 /** Publish and withdraw announcements. */
 import type { Announcement } from '../../core/api'
-import { callOnce } from '../../core/intention'
+import { callOnce, resultText } from '../../core/intention'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { call } from '../../core/session'
@@ -30,8 +30,9 @@ export default function Publish() {
           wide
           action="publish"
           send={async (values) => {
-            await callOnce('/admin/announcements', values)
+            const result = await callOnce<{ repeated?: boolean }>('/admin/announcements', values)
             refetch()
+            return resultText(result)
           }}
           fields={[
             { name: 'title', label: 'title' },

@@ -1,6 +1,6 @@
 /** Risk administration: risk levels, alerts, liquidations and the insurance fund. */
 import type { Alert, Contest, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
-import { callOnce } from '../../core/intention'
+import { callOnce, resultText } from '../../core/intention'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, money, percent } from '../../core/format'
 import { remarkText } from '../../core/remarks'
@@ -238,7 +238,7 @@ function Liquidate() {
           danger={named}
           fields={[{ name: 'reason', label: 'reason' }]}
           send={async ({ reason }) => {
-            await callOnce('/admin/risk/force-liquidate', { account_id: named, reason })
+            return resultText(await callOnce('/admin/risk/force-liquidate', { account_id: named, reason }))
           }}
         />
       )}
