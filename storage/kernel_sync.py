@@ -32,6 +32,7 @@ class KernelSync:
 
     def wait(self, timeout_s: float | None) -> bool:
         """Wait for the submitted sync. Return False if it still runs after `timeout_s`. Raises OSError if it failed."""
+        assert sys.platform == "linux"
         completions = select.poll()
         completions.register(self._context.fileno, select.POLLIN)
         if not completions.poll(None if timeout_s is None else timeout_s * 1000):

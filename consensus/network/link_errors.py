@@ -88,7 +88,7 @@ def explain(error: BaseException, patience_s: float) -> LinkRejected:
         return LinkRejected("silent", f"no handshake within {patience_s:g} s", "see its log; " + _BLOCK_IT)
     if isinstance(error, ssl.SSLCertVerificationError):
         return _of_certificate(error)
-    if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
+    if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
         return _of_tls(error.reason or str(error))
     return LinkRejected("left", f"it disconnected during the handshake ({error})", "see its log; " + _BLOCK_IT)
 
