@@ -52,11 +52,15 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
 
 const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
 
-/** Forget the unanswered attempts of a request, so that it gets a new key. */
-export function forgetAttempts(path: string, body: object): void {
+/**
+ * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
+ * An attempt that was sent after that payment keeps its key, because it may still be executed.
+ */
+export function forgetAttempts(path: string, body: object, log_index: number): void {
   const checksum = requestChecksum(path, body)
-  tabAttempts.delete(checksum)
-  for (const attempt of storedAttempts()) if (attempt.checksum === checksum) removeAttempt(attempt)
+  const isSettled = (attempt?: Attempt) => attempt?.checksum === checksum && attempt.confirmedAfter !== log_index
+  if (isSettled(tabAttempts.get(checksum))) tabAttempts.delete(checksum)
+  for (const attempt of storedAttempts().filter(isSettled)) removeAttempt(attempt)
 }
 
 /** Return the result line of a write: "Done", unless the response says that it is a repeat. */
@@ -72,15 +76,15 @@ export async function withKey<T>(
   body: object,
   send: (key: string) => Promise<T>,
   order?: OrderOptions,
-  isConfirmed = false,
+  confirmedAfter?: number,
 ): Promise<T> {
   const checksum = requestChecksum(path, body)
   const topic = checksumOf(order?.topic ?? [path, (body as { account_id?: string }).account_id])
   const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
-  if (!isResend && !isConfirmed)
+  if (!isResend && confirmedAfter === undefined)
     confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
-  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now() }
+  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now(), confirmedAfter }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)
   const login = logins
@@ -105,7 +109,7 @@ export async function withKey<T>(
 }
 
 /** Send a write that must not be executed twice. Its `request_id`, if any, is a payment's reference. */
-export function callOnce<T>(path: string, body: object, isConfirmed = false): Promise<T> {
+export function callOnce<T>(path: string, body: object, confirmedAfter?: number): Promise<T> {
   const reference = (body as { request_id?: string }).request_id
   const send = async (key: string) => {
     if (!reference) return call<T>('POST', path, { ...body, request_id: key })
@@ -116,7 +120,7 @@ export function callOnce<T>(path: string, body: object, isConfirmed = false): Pr
       throw isReused ? new Error(t('referenceUsed', reference)) : error
     })
   }
-  return withKey(path, body, send, undefined, isConfirmed)
+  return withKey(path, body, send, undefined, confirmedAfter)
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

@@ -12,8 +12,8 @@ type Payment = Pick<Flow, 'account_id' | 'transaction_type' | 'amount'>
 /** Return the newest equal payment of the last 24 hours, among the account's latest 200 transactions. */
 async function findEqual({ account_id, transaction_type, amount }: Payment): Promise<Flow | undefined> {
   try {
-    const { time_ns } = await call<{ time_ns: number }>('GET', '/api/time')
-    const path = `/api/account/${account_id}/transactions?page_size=200&start_ns=${time_ns - RECENT_NS}`
+    const { state_time_ns } = await call<{ state_time_ns: number }>('GET', '/api/time') // a recording has its own dates
+    const path = `/api/account/${account_id}/transactions?page_size=200&start_ns=${state_time_ns - RECENT_NS}`
     const { records } = await call<{ records: Flow[] }>('GET', path)
     return records.find((flow) => flow.transaction_type === transaction_type && flow.amount === amount)
   } catch (error) {
@@ -25,7 +25,7 @@ async function findEqual({ account_id, transaction_type, amount }: Payment): Pro
 export async function pay<T>(path: string, body: object, payment: Payment): Promise<T> {
   const booked = !(body as { request_id?: string }).request_id && (await findEqual(payment))
   if (!booked) return callOnce<T>(path, body)
-  forgetAttempts(path, body) // after the question, it is either settled or a new payment
+  forgetAttempts(path, body, booked.log_index)
   const kind = t(booked.transaction_type as Word)
   const fact = t(
     'equalPayment',
@@ -35,5 +35,5 @@ export async function pay<T>(path: string, body: object, payment: Payment): Prom
     formatTime(booked.time_ns, 'moment'),
   )
   if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
-  return callOnce<T>(path, body, true)
+  return callOnce<T>(path, body, booked.log_index)
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { beforeEach, test } from 'node:test'
 import { sendRows, type Row } from '../../../../api/web/src/core/batch'
 import { callOnce, Declined } from '../../../../api/web/src/core/intention'
+import { pay } from '../../../../api/web/src/core/payments'
 import { UnknownOutcome, clearToken, setToken } from '../../../../api/web/src/core/session'
 import { orders } from '../../../../api/web/src/core/state'
 import { submit, type Terms } from '../../../../api/web/src/core/trading'
@@ -137,4 +138,37 @@ test('a payment keeps its key if the logout interrupts it', async () => {
   setToken(token)
   await deposit()
   assert.equal(executed.size, 1)
+})
+
+const PAYMENT = { account_id: 'A', transaction_type: 'deposit', amount: 700 }
+const payAgain = () => pay('/api/account/deposit', { account_id: 'A', amount: 700 }, PAYMENT)
+
+/** Answer for an account that has one equal payment. The responses to writes are lost while `lost` says so. */
+function serveBookedPayment(state_time_ns: number, lost = () => false): void {
+  exchange.answer = (request, body, query) => {
+    if (request === 'GET /api/time') return { time_ns: 1.8e18, state_time_ns }
+    const records = Number(query.get('start_ns')) <= state_time_ns ? [{ ...PAYMENT, log_index: 7, time_ns: state_time_ns }] : []
+    if (request.startsWith('GET')) return { records }
+    execute(request, body)
+    if (!lost()) return {}
+    now_ms += 11_000
+    throw new Error('lost')
+  }
+}
+
+test('an equal payment is found while the clock follows an old recording', async () => {
+  serveBookedPayment(1.6e18)
+  await assert.rejects(payAgain, Declined)
+})
+
+test('a question about an earlier payment does not take the key from one that is still under way', async () => {
+  let isLost = true
+  serveBookedPayment(1.8e18, () => isLost)
+  agrees = true
+  await assert.rejects(payAgain, UnknownOutcome)
+  isLost = false
+  await payAgain()
+  assert.equal(executed.size, 1)
+  await payAgain()
+  assert.equal(executed.size, 2)
 })
