@@ -268,3 +268,24 @@ def test_a_teacher_sees_how_two_classes_share_the_market(open_page, market):
     expect(page.locator(".curve .axis").first).to_contain_text("期初")
     page.evaluate("location.hash = '#/account'")
     expect(page.get_by_role("cell", name="初始资金")).to_be_visible()
+
+
+def test_users_who_are_created_after_a_rejected_row_get_their_slips(open_page, market):
+    admin = market.admin()
+    contest = call(admin, "POST", "/admin/contests", name="Slips", capital=1_000)["contest_id"]
+    page = open_page(f"admin/contests/{contest}?view=entrants", admin)
+
+    def lose_the_second_name(route):
+        """Do what the exchange does if somebody else takes the second row's name while it creates the users."""
+        first, second, third = route.request.post_data_json["rows"]
+        call(admin, "POST", "/admin/users", username=second["username"], password="another person 7")
+        call(admin, "POST", f"/admin/contests/{contest}/import-entrants", rows=[third])
+        route.continue_(post_data={"rows": [first]})
+
+    page.route("**/import-entrants", lose_the_second_name, times=1)
+    page.get_by_role("textbox", name="Roster").fill("301\tAda\n302\tEve\n303\tKim")
+    page.get_by_role("button", name="Enter 3 entrants").click()
+    expect(page.get_by_role("alert")).to_contain_text("Stopped at line 2")
+    expect(page.get_by_role("button", name="Print slips")).to_be_enabled()
+    assert page.locator(".slips li b").all_text_contents() == ["Ada", "Kim"]
+    market.login(*page.locator(".slips li").last.locator("dd").all_text_contents()[1:])

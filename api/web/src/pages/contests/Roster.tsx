@@ -2,7 +2,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Contest, Entrant, Roster as Read, RosterRow } from '../../core/api'
 import { holdButton } from '../../core/intention'
-import { call, newId } from '../../core/session'
+import { runAction } from '../../core/results'
+import { ApiError, call, newId } from '../../core/session'
 import { base64, describe } from '../../core/tables'
 import { t, type Word } from '../../core/words'
 import { Panel } from '../../parts/Layout'
@@ -68,6 +69,13 @@ export function Roster({ contest, entered }: { contest: Contest; entered: () => 
     }
     return response.rows.length
   }
+  /** Make the slips of users who were entered together with a rejected row. Sending a row again checks its password. */
+  const recoverSlips = async (unconfirmed: RosterRow[]) => {
+    const { entrants } = await call<{ entrants: Entrant[] }>('GET', `${path}/entrants`)
+    const usernames = new Set(entrants.map((entrant) => entrant.username))
+    for (const row of unconfirmed) if (row.status === 'new' && usernames.has(row.username)) await enterSome([row])
+    return '' // the roster has stopped, so it must not say "Done"
+  }
   const enterAll = async () => {
     let at = done ?? 0
     try {
@@ -79,6 +87,7 @@ export function Roster({ contest, entered }: { contest: Contest; entered: () => 
       setSource({ text: '' })
     } catch (failure) {
       setError(t('stoppedAtLine', rows[at]!.line, (failure as Error).message))
+      if (failure instanceof ApiError) await runAction(() => recoverSlips(rows.slice(at + 1, at + ROWS_PER_REQUEST)))
     }
     setDone(undefined)
     entered()
