@@ -101,11 +101,15 @@ window.pressButton = async (button) => {
   return { name, count, repeats: writes.length - count }
 }
 
+/** Wait until the page has read nothing for some frames. */
+window.finishReading = async (frames = 8) => {
+  for (let quiet = 0; quiet < frames; quiet = reading ? 0 : quiet + 1) await new Promise(requestAnimationFrame)
+}
+
 /** Open a page anew, and wait until it has read all that it shows. */
 window.showPage = async (path) => {
-  for (const hash of ['#/words', `#/${path}`]) {
-    location.hash = hash
-    for (let quiet = 0; quiet < (hash === '#/words' ? 2 : 8); quiet = reading ? 0 : quiet + 1)
-      await new Promise(requestAnimationFrame)
-  }
+  location.hash = '#/words'
+  await finishReading(2)
+  location.hash = `#/${path}`
+  await finishReading()
 }

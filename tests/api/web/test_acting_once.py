@@ -20,7 +20,10 @@ BUTTONS = "main button[type=button]:enabled:not(.choice *, th *, .pager *, .appe
 
 def show(page, path, selector):
     page.evaluate("path => showPage(path)", path)
+    if path == "account":  # this form appears last, when the account and then its banks have loaded
+        page.get_by_role("button", name="Transfer").wait_for()
     page.locator(selector).first.wait_for(state="attached")
+    page.evaluate("finishReading()")  # a page whose code loads slowly has only now begun to read
     return page.locator(selector)
 
 
