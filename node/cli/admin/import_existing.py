@@ -22,6 +22,7 @@ class ExistingUser(msgspec.Struct, frozen=True):
     user_id: str
     accounts: dict[str, str]  # account ids by name
     funded: frozenset[str]  # ids of the accounts that have received their first deposit
+    undecided: frozenset[str]  # ids of the accounts with too many transactions to tell
 
 
 def find_existing_users(
@@ -108,17 +109,21 @@ def _existing_user(user: ImportUser, user_id: str, rows: list[CheckedRow], wrong
     """Collect an existing user's accounts, and append an error for each first deposit that differs from the file's."""
     accounts: dict[str, str] = {}
     funded: set[str] = set()
+    undecided: set[str] = set()
     for account, row in zip(user.accounts, rows, strict=False):  # a user without accounts also has a row
         if row.account_id is None:
             continue
         accounts[account.name] = row.account_id
         if account.money is None or row.first_deposit is None:
             continue
+        if row.first_deposit == 0:
+            undecided.add(row.account_id)
+            continue
         funded.add(row.account_id)
-        if row.first_deposit and row.first_deposit != account.money:
+        if row.first_deposit != account.money:
             allowed = (
                 f"{row.account_id} already received {row.first_deposit:f} as its first deposit; put that amount in "
                 "the file, and add the rest with `account deposit --for`"
             )
             wrong.append(CellError(account.line, "money", f"{account.money:f}", allowed))
-    return ExistingUser(user_id, accounts, frozenset(funded))
+    return ExistingUser(user_id, accounts, frozenset(funded), frozenset(undecided))

@@ -78,6 +78,7 @@ def import_(
         )
     secret = requests.key(make=not dry_run)
     known = find_existing_users(client, table, wanted, secret, existing=existing)
+    _warn_of_undecided(wanted, known)
     if dry_run:
         say("Dry run: nothing was imported.", err=True)
         return _all([row for one in wanted for row in _rows(one, known.get(one.username))])
@@ -96,6 +97,19 @@ def import_(
     return _all([row for rows in report.values() for row in rows])
 
 
+def _warn_of_undecided(wanted: list[ImportUser], known: dict[str, ExistingUser]) -> None:
+    """Name the rows that get no deposit because their account may already have received it."""
+    for user in wanted:
+        existing = known.get(user.username)
+        if existing is None:
+            continue
+        for account in user.accounts:
+            account_id = existing.accounts.get(account.name)
+            if account_id in existing.undecided:
+                reason = f"{account_id} has too many transactions to find a first deposit"
+                say(f"line {account.line}: {reason}, so it gets none", err=True)
+
+
 def _all(rows: list[Imported]) -> Rows:
     return Rows(rows, len(rows))
 
@@ -112,7 +126,7 @@ def _rows(one: ImportUser, known: ExistingUser | None) -> Iterator[Imported]:
         account_id = known.accounts.get(account.name) if known is not None else None
         if account_id is None:
             new = [*new, "account"]
-        if account.money is not None and (known is None or account_id not in known.funded):
+        if account.money is not None and (known is None or account_id not in known.funded | known.undecided):
             new = [*new, "money"]
         yield Imported(account.line, one.username, user_id, account.name, account_id, account.money, new, real_name)
         new = []

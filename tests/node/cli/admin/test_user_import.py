@@ -15,7 +15,8 @@ import trio
 from api.rest.admin import import_batches
 from node.cli.admin import import_requests
 from node.cli.admin.user_import import write_passwords
-from node.exchange.types import Role
+from node.exchange.commands import Deposit
+from node.exchange.types import FUNDS_FLOWS_KEPT, Role
 from qaexchange import SyncClient, Unavailable
 from qaexchange.bodies.admin.imports import ROWS_MAX
 from tests.api.conftest import node  # noqa: F401 (a fixture)
@@ -221,3 +222,16 @@ async def test_shared_phone_number_is_accepted_under_the_newest_rules(typed: Typ
     for _ in range(2):
         await typed(f"user import {table}")
         assert money(node) == {"ada/main": 1, "eve/main": 2}
+
+
+async def test_a_busy_account_does_not_show_that_its_user_was_imported(typed, node, table, monkeypatch):  # noqa: F811
+    _, account_id = await node.add_trader("ada", cash=0)
+    await node.apply(*[Deposit(account_id, YUAN)] * FUNDS_FLOWS_KEPT)
+    write(table.parent, "user,account,money\nada,ada's account,5\nada,second,7\n")
+    await typed(f"user import {table}", status=1, stdin=Lines, says="who was not imported from this machine")
+    assert money(node) == {"ada/ada's account": FUNDS_FLOWS_KEPT}
+    messages = []
+    monkeypatch.setattr("node.cli.admin.user_import.say", lambda text, err: messages.append(text))
+    await typed(f"user import {table} --existing")
+    assert f"line 2: {account_id} has too many transactions to find a first deposit, so it gets none" in messages
+    assert money(node) == {"ada/ada's account": FUNDS_FLOWS_KEPT, "ada/second": 7}
