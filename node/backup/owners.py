@@ -81,7 +81,8 @@ def choose(config: ClusterConfig, exchange: str | None = None, name: str | None 
     backups = Owners(store).identify(backups_in(store, config.id))
     later_ns, later = successors(config, store, backups[-1].made_ns if backups else 0)
     if not backups:
-        raise BackupError(f"{store.place}: no backup of {config.id} was found{later and '. '}{later}")
+        advice = later or _other_clusters(store)
+        raise BackupError(f"{store.place}: no backup of {config.id} was found{advice and '. '}{advice}")
     if name is not None:
         owner = next((one.exchange for one in backups if one.name == name), None)
         if owner is None:
@@ -146,6 +147,12 @@ def successors(config: ClusterConfig, store: Store, since_ns: int) -> tuple[int,
         f'them, run this command with its cluster.toml, or set `id = "{name}"` under [cluster] in a copy of '
         f"{config.path}"
     )
+
+
+def _other_clusters(store: Store) -> str:
+    """Return a message that names the clusters with backups in the store, or an empty string if there are none."""
+    names = ", ".join(sorted(clusters_in(store)))
+    return names and f"The store holds backups of: {names}. To use one, set `id` under [cluster] to its name"
 
 
 def _spans(config: ClusterConfig, backups: Sequence[StoredBackup], *, with_log: bool = True) -> list[Span]:

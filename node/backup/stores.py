@@ -122,7 +122,7 @@ def backups_in(store: Store, cluster: str) -> list[StoredBackup]:
 
 def clusters_in(store: Store) -> set[str]:
     """Return the cluster names with which the names of scheduled backups begin."""
-    return {match[1] for name, _ in store.names() if (match := re.match(r"(.+?)-\d{8}T\d{6}Z-", name))}
+    return {match[1] for name, _ in store.names() if (match := re.match(r"([^.]+?)-\d{8}T\d{6}Z-", name))}
 
 
 def parse_backups(sizes: Mapping[str, int], cluster: str) -> list[StoredBackup]:

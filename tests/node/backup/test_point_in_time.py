@@ -1,6 +1,7 @@
 """Nodes ship the log beside the backups, and a restore follows it to an index or a time."""
 
 import json
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -8,6 +9,7 @@ import trio
 
 from node.backup import log_archive, log_shipping
 from node.backup.archive import BackupError
+from node.backup.owners import choose
 from node.backup.point_in_time import shown
 from node.backup.stores import DirectoryStore, open_store
 from node.cli import main
@@ -210,3 +212,9 @@ async def test_a_drill_that_read_the_bucket_does_not_miss_its_keys(tmp_path, mon
         assert await trio.to_thread.run_sync(main, ["backup", "drill", "--json", "--config", str(config.path)]) == 0
     missing = json.loads(capsys.readouterr().out)["missing_secrets"]
     assert [message.split()[0] for message in missing] == ["mail_password"]
+
+
+def test_a_store_without_backups_of_this_cluster_names_the_others(config):
+    back_up(config, 10)
+    with pytest.raises(BackupError, match=r"no backup of new_3f9a1c was found\. The store holds backups of: old\."):
+        choose(replace(config, id="new_3f9a1c"))
