@@ -32,9 +32,8 @@ class KernelSync:
 
     def wait(self, timeout_s: float | None) -> bool:
         """Wait for the submitted sync. Return False if it still runs after `timeout_s`. Raises OSError if it failed."""
-        assert sys.platform == "linux"
-        completions = select.poll()
-        completions.register(self._context.fileno, select.POLLIN)
+        completions = select.poll()  # type: ignore[attr-defined]
+        completions.register(self._context.fileno, select.POLLIN)  # type: ignore[attr-defined]
         if not completions.poll(None if timeout_s is None else timeout_s * 1000):
             return False
         self._context.poll()  # resets the eventfd, which the kernel signals only after it has stored the result
