@@ -145,7 +145,8 @@ class LivePrices:
             if instrument.phase == CONTINUOUS or is_auction_result(instrument, replace(command, trades=one.trades)):
                 plays.append(command)
                 earlier += day_terms.missed_trades(instrument, one)
-        self._lost = {name for name in self._lost if self._feed_of(name) not in alive}
+        awaited = (name for name in self._lost if machine.instruments[name].status not in ENDED)
+        self._lost = {name for name in awaited if self._feed_of(name) not in alive}
         if alive and not self._lost:
             self._has_told = False
         named = [name for name in request.instruments if self._was_played_and_is_free(name)]

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from node.exchange.commands import (
     ADDED,
     AdvanceClock,
+    DelistInstrument,
     PlaceOrder,
     PlaySnapshot,
     SetGenerator,
@@ -26,6 +27,7 @@ from node.exchange.commands import (
     WithdrawAnnouncement,
     modification,
 )
+from node.exchange.contracts.listing import ENDED
 from node.exchange.markets.pauses import is_paused
 from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second, moment
 from node.exchange.types import Role
@@ -465,3 +467,17 @@ async def test_a_ticking_source_does_not_hide_a_dead_one(tmp_path: Path, is_rest
         await live.node.apply(WithdrawAnnouncement(max(machine.announcements)))
         assert not await live.is_alarmed() and not is_paused(machine, abandoned)
         assert live.copper.played.is_live
+
+
+async def test_a_contract_that_ended_during_an_outage_does_not_keep_the_alarm(tmp_path: Path) -> None:
+    async with live_exchange(tmp_path) as live:
+        await live.follow("cu2701", "cu2702")
+        await live.put(live.tick(10), live.tick(10, contract="cu2702"))
+        await live.move_to("10:00:40")
+        assert await live.is_alarmed()
+        await in_thread(live.market._end)
+        await live.node.apply(DelistInstrument("SHFE.cu2702"))
+        assert live.node.machine.instruments["SHFE.cu2702"].status in ENDED
+        await live.follow("cu")
+        await live.put(live.tick(11))
+        assert not await live.is_alarmed()
