@@ -21,6 +21,7 @@ LAST_DAY_NS: Final = 9_214_617_600 * 10**9
 Midnight: Final = exp.TimeToUnix  # users cannot write this node, so it is free to mean "the stored time of a day"
 _TIME: Final = Type(Base.INTEGER, unit_ns=1)
 _YEAR: Final = 10_000  # in a stored day
+_COUNTS_DAYS: Final = "a day is a number like 20270131; to count days, write CAST(trading_day AS DATE) + 1"
 _NOTE: Final = (
     "a day like 20270105 and a time since 1970 are used together as plain numbers; "
     "write CAST(trading_day AS DATE) and CAST(timestamp AS TIMESTAMP) before you calculate or compare"
@@ -34,6 +35,7 @@ _OTHER_FORMAT_NOTE: Final = (
 def align_days(operands: Sequence[exp.Expr], names: NameResolver) -> list[exp.Expr]:
     """Convert the days among compared values if one value is a time. Return the values as they now are in the tree."""
     _reject_unquoted_dates(operands)
+    _reject_counting_from_literals(operands)
     has_time = any(type_of(operand).unit_ns == 1 for operand in operands)
     if has_time:
         operands = [_as_time(operand) for operand in operands]
@@ -59,10 +61,39 @@ def reject_day_arithmetic(node: exp.Binary) -> None:
     for day, other in ((node.left, node.right), (node.right, node.left)):
         if not type_of(day).is_day or type_of(other).base not in NUMBERS or _is_time(other):
             continue
-        value = constant(other)
-        if isinstance(other.unnest(), exp.Mod) or (value is not None and not 0 < abs(value) < _YEAR):
+        if _may_count_days(other) or _literal_midnight_ns(other):
+            raise refusal(node, _COUNTS_DAYS)
+
+
+def _reject_counting_from_literals(operands: Sequence[exp.Expr]) -> None:
+    """Raise BadSql for a sum such as `20270201 - 7` beside a stored day. Elsewhere, 20270201 may be any number."""
+    if not any(type_of(operand).is_day for operand in operands):
+        return
+    for operand in operands:
+        node = operand.unnest()
+        if not isinstance(node, exp.Add | exp.Sub):
             continue
-        raise refusal(node, "a day is a number like 20270131; to count days, write CAST(trading_day AS DATE) + 1")
+        for day, other in ((node.left, node.right), (node.right, node.left)):
+            if _literal_midnight_ns(day) and _may_count_days(other) and not _stays_in_month(node, day, other):
+                raise refusal(node, _COUNTS_DAYS)
+
+
+def _stays_in_month(node: exp.Expr, day: exp.Expr, days: exp.Expr) -> bool:
+    """Return True if a literal day plus or minus a constant is a day of the same month, and therefore right."""
+    start = int(_digits(day))
+    count = constant(days)
+    if count is None:
+        return False
+    result = int(start + count if isinstance(node, exp.Add) else start - count)
+    return result // 100 == start // 100 and day_or_time_ns(str(result)) is not None
+
+
+def _may_count_days(node: exp.Expr) -> bool:
+    """Return False for a term that only works on a day's digits."""
+    value = constant(node)
+    if value is None:
+        return not isinstance(node.unnest(), exp.Mod)
+    return 0 < abs(value) < _YEAR
 
 
 def _has_other_format(operands: Sequence[exp.Expr]) -> bool:

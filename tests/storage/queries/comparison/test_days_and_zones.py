@@ -209,3 +209,18 @@ def test_an_offset_beside_a_shifted_time_in_utc_is_rejected(moment):
 )
 def test_an_offset_is_accepted_where_the_zone_is_known(moment):
     sql.validate_sql(f"SELECT {moment} > '2027-01-05 02:00:00Z' FROM trades", BY_NAME)
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "trading_day - 20270105 < 30",
+        "20270301 - trading_day < 30",
+        "trading_day >= 20270201 - 7",
+        "trading_day BETWEEN 20270131 AND (1 + 20270131)",
+    ],
+)
+def test_days_are_not_counted_from_a_literal_day(condition):
+    with pytest.raises(sql.BadSql, match="AS DATE"):
+        sql.validate_sql(f"SELECT seq FROM trades WHERE {condition}", BY_NAME)
+    sql.validate_sql(f"SELECT seq FROM trades WHERE {condition.replace('trading_day', 'volume')}", BY_NAME)
