@@ -36,7 +36,7 @@ def detect(data: bytes) -> str | None:
     """Return the name of the codec for `data`, or None if the names could be misread."""
     codec = encodings.detect(data)
     if codec == "utf-8" and not data.isascii() and _MAYBE_GBK.sub(b"", data).isascii():
-        return None
+        return None if _looks_chinese(data.decode("gb18030", "replace")) else codec
     if codec != "gb18030" or _CLEARLY_NOT_WESTERN.search(data):
         return codec
     readings = {

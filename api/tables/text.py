@@ -49,8 +49,8 @@ def decode(source: bytes | str, bytes_max: int, *, has_names: bool = False) -> t
         encoding = name_encodings.detect(data) if has_names else encodings.detect(data)
     if encoding is None:
         raise Unreadable(
-            "the file's encoding is unclear, so names could be misread; save it as CSV (UTF-8)",
-            "无法确定文件的编码，姓名可能读错，请另存为 CSV (UTF-8)",
+            "the file's encoding is unclear, so names could be misread; save it as CSV (UTF-8) with a byte-order mark",
+            "无法确定文件的编码，姓名可能读错，请另存为带 BOM 的 CSV (UTF-8)",
         )
     try:
         text = data.decode(encoding)

@@ -133,3 +133,15 @@ def test_short_chinese_names_are_never_misread():
         is_refused([dice.choice(COMMON_CHARACTERS)], "gbk")
         is_refused([dice.choice(SURNAMES) + dice.choice(COMMON_CHARACTERS)], "gbk")
         assert not is_refused([dice.choice(COMMON_CHARACTERS), chinese_name(dice)], "gbk")
+
+
+@pytest.mark.parametrize("name", ["Kaʻiulani Lee", "Oʻktam Aliev"])
+def test_utf8_is_accepted_if_gbk_would_put_chinese_inside_a_word(name):
+    assert not is_refused([name], "utf-8")
+
+
+def test_doubtful_utf8_is_accepted_with_the_mark_that_the_error_asks_for():
+    text = "name,class\nAnn,α\n"
+    with pytest.raises(Unreadable, match="byte-order mark"):
+        decode(text.encode("utf-8"), 1_000, has_names=True)
+    assert decode(text.encode("utf-8-sig"), 1_000, has_names=True)[0] == text
