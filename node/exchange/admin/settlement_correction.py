@@ -240,7 +240,7 @@ def account_events(
     elif listed if running is None else not running.everything and running.started_ns >= settled_ns:
         outcome = CALLED_OFF
     if state.rules.keeps_settled_margins:
-        margins = _statement_margins(account, prices)
+        margins = _move_margins(account, _settled_groups(account), prices)
     events = []
     for name, ticks in prices.items():
         instrument = state.instruments[name]
@@ -254,15 +254,31 @@ def account_events(
     return events
 
 
-def _statement_margins(account: Account, prices: dict[str, int]) -> dict[str, int]:
-    """Return by how much each new price changes the margin on an account's last statement. Today's rates and today's
-    new lots do not count.
+def _settled_groups(account: Account) -> dict[str, ProductMargin]:
+    """Return copies of an account's margin groups as they stood on its last statement.
+
+    A group that did not record its sides, as below level 15, is rebuilt from the lots that are left from that day.
     """
-    groups = {name: ProductMargin(product.rule) for name, product in account.products.items()}
+    groups = {name: ProductMargin(one.rule, name, one.nets_orders) for name, one in account.products.items()}
     for position in account.positions.values():
         for side in (position.long, position.short):
             charge = _settled_charge(position.instrument, side.direction)
             groups[position.product.name].move(side.direction, charge.of(side.his_cost, side.his))
+    for name, group in groups.items():
+        product = account.products[name]
+        long, short, long_orders, short_orders = product.settled or product.sides()
+        if product.settled:
+            group.move(1, long - group.long)
+            group.move(-1, short - group.short)
+        group.reserve(1, long_orders)
+        group.reserve(-1, short_orders)
+    return groups
+
+
+def _move_margins(account: Account, groups: dict[str, ProductMargin], prices: dict[str, int]) -> dict[str, int]:
+    """Apply new prices to the margin groups of an account's last statement, and return by how much each price changes
+    the statement's margin.
+    """
     changes = dict.fromkeys(prices, 0)
     for name, ticks in prices.items():
         position = account.positions[name]
@@ -271,6 +287,21 @@ def _statement_margins(account: Account, prices: dict[str, int]) -> dict[str, in
             change = charge.of(ticks * side.his, side.his) - charge.of(side.his_cost, side.his)
             changes[name] += groups[position.product.name].move(side.direction, change)
     return changes
+
+
+def _correct_settled_groups(account: Account, own: list[StatementCorrected]) -> int:
+    """Record the corrected sides of an account's last statement, in case of another correction. Return by how much the
+    margin that the statement's orders reserve has changed.
+    """
+    groups = _settled_groups(account)
+    prices = {one.instrument_id: account.positions[one.instrument_id].instrument.pre_settlement_ticks for one in own}
+    _move_margins(account, groups, prices)
+    change = 0
+    for name, group in groups.items():
+        change += group.reserve(1, 0)
+        if account.products[name].settled:
+            account.products[name].settled = group.sides()
+    return change
 
 
 def _settled_charge(instrument: Instrument, direction: int) -> Charge:
@@ -358,6 +389,7 @@ def resettle(state: State, account: Account, own: list[StatementCorrected]) -> N
     statement.
     """
     profit, margin, reserved = sum(event.profit_units for event in own), 0, account.frozen_margin
+    more_reserved = _correct_settled_groups(account, own) if state.rules.keeps_settled_margins else 0
     for event in own:
         position = account.positions[event.instrument_id]
         for side in (position.long, position.short):
@@ -365,6 +397,8 @@ def resettle(state: State, account: Account, own: list[StatementCorrected]) -> N
             margin += account.reprice(position, side)
     if state.rules.keeps_settled_margins:
         margin = sum(event.margin_change_units for event in own)
+    else:
+        more_reserved = account.frozen_margin - reserved
     account.correct_settled(profit)
     account.withhold(max(0, min(account.withheld + profit, account.booked())))
     old, *expiries = decode_events(account.statements[-1])
@@ -374,7 +408,7 @@ def resettle(state: State, account: Account, own: list[StatementCorrected]) -> N
         position_profit=saturate(old.position_profit + profit),
         balance=saturate(old.balance + profit),
         margin=saturate(old.margin + margin),
-        available=saturate(old.available + profit - margin + reserved - account.frozen_margin),
+        available=saturate(old.available + profit - margin - more_reserved),
     )
     account.statements[-1] = encode_events((statement, *expiries))
 

@@ -22,7 +22,9 @@ class ProductMargin:
     their sum (RULES.md, costs).
     """
 
-    __slots__ = ("counted", "long", "long_orders", "name", "nets_orders", "reserved", "rule", "short", "short_orders")
+    __slots__ = (
+        "counted", "long", "long_orders", "name", "nets_orders", "reserved", "rule", "settled", "short", "short_orders",
+    )  # fmt: skip
 
     def __init__(self, rule: int, name: str = "", nets_orders: bool = False) -> None:
         self.rule = rule
@@ -34,6 +36,11 @@ class ProductMargin:
         self.long_orders = 0  # the full margin of the live opening orders; these three stay 0 without `nets_orders`
         self.short_orders = 0
         self.reserved = 0
+        self.settled: list[int] = []  # `sides` on the last statement, if only the larger counts; from level 15
+
+    def sides(self) -> list[int]:
+        """Return the margins of the long and short lots, and those of the long and short opening orders."""
+        return [self.long, self.short, self.long_orders, self.short_orders]
 
     def copy(self, with_orders: bool = True) -> ProductMargin:
         other = ProductMargin(self.rule, self.name, self.nets_orders)

@@ -167,7 +167,7 @@ SUMS: Final = Layout(
 CHANGES: Final = Layout(LedgerChanges, derived="accounts positions was_covered")
 WORK: Final = Layout(WorkBudget, derived="looks over stalled total")
 PRODUCT_MARGIN: Final = Layout(
-    ProductMargin, stored="rule long short counted nets_orders long_orders short_orders reserved", linked="name"
+    ProductMargin, stored="rule long short counted nets_orders long_orders short_orders reserved settled", linked="name"
 )
 POSITION: Final = Layout(Position, stored="messages traded_orders", linked="instrument product long short")
 POSITION_SIDE: Final = Layout(

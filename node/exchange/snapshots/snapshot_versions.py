@@ -64,6 +64,7 @@ COLUMNS_SINCE: Final[Mapping[tuple[str, str], Since]] = {  # by section and colu
     ("accounts", "retired"): Since(7, False),
     ("accounts", "has_all_orders"): Since(8, False),
     ("products", "nets_orders"): Since(8, False),
+    ("products", "settled"): Since(15, []),
     **{("products", name): Since(8, 0) for name in ("long_orders", "short_orders", "reserved")},
     **{("positions", name): Since(8, 0) for name in ("messages", "traded_orders")},
     ("imports", "removal_count"): Since(8, 0),

@@ -78,6 +78,7 @@ from node.exchange.execution import limit_priority
 from node.exchange.funds import debts, risk_monitor
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import holds_lots
+from node.exchange.funds.positions import SUM
 from node.exchange.identity.logins import check_known
 from node.exchange.limits.budget_checks import is_duplicate
 from node.exchange.markets import history_import, market_account, price_bound
@@ -487,6 +488,10 @@ def _settle(
         state.liquidations.running[account.account_id].is_carried_over = True
     debts.settle(state, account, marked, events)
     publish_statement(account, running.trading_day, marked, events, running.closes)
+    if state.rules.keeps_settled_margins:
+        for product in account.products.values():
+            if product.rule != SUM:
+                product.settled = product.sides()
     scheduled_terms.notify(state, account, next_day, events)
     if state.rules.evicts_by_age:
         evict_old_records(state, account, budget)

@@ -294,3 +294,41 @@ def test_later_rates_and_new_lots_do_not_change_a_corrected_statement(seed):
         assert statement(market, event.account_id) == right
         assert before[event.account_id] + event.margin_change_units == right.margin  # as the history computes it
         assert event.margin_units == reference.machine.accounts[event.account_id].margin
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_corrected_statement_counts_the_lots_and_orders_of_its_settlement(seed):
+    rng = random.Random(seed)
+    terms = BY_RATE | {"margin_rule": int(MarginRule.LARGER_SIDE)}
+    market, other = Market(copper(**terms)), "SHFE.cu2702"
+    market.do(copper(**terms, instrument_id=other))
+    market.day = market.machine.trading_day
+    long_lots = rng.randint(2, 4)
+    short_lots = rng.randint(2, 4)
+    ordered_lots = rng.randint(0, 1)
+    market.trade(market.a, market.b, long_lots, 0)
+    market.place(market.a, SELL, short_lots, 7_000, instrument=other)
+    market.place(market.c, BUY, short_lots, 7_000, instrument=other)
+    if ordered_lots:
+        market.place(market.a, SELL, ordered_lots, 7_200, instrument=other, time_condition=int(TimeCondition.GTC))
+    market.settle({market.name: 6_500, other: 7_000})
+
+    account = market.machine.accounts[market.a]
+    reserved_fee = account.frozen_fee
+    closed_lots = rng.randint(0, short_lots)
+    if closed_lots:
+        market.place(market.c, SELL, closed_lots, 7_000, instrument=other, offset=CLOSE)
+        market.place(market.a, BUY, closed_lots, 7_000, instrument=other, offset=CLOSE)
+    assert account.positions[other].short.volume == short_lots - closed_lots
+    market.place(market.a, SELL, rng.randint(1, 3), 7_300, instrument=other)
+
+    margin_per_tick = 5 * YUAN  # 10% of 5 tons, at 10 yuan a tick
+    for ticks in (7_400, 6_800):
+        market.machine = Machine.restore(market.machine.snapshot())
+        assert of(StatementCorrected, correct(market, ticks))
+        statement = queries.statements(market.machine.accounts[market.a])[-1]
+        long_ticks = long_lots * ticks
+        short_ticks = short_lots * 7_000
+        assert statement.margin == max(long_ticks, short_ticks) * margin_per_tick
+        held = max(long_ticks, short_ticks + ordered_lots * 7_200) * margin_per_tick
+        assert statement.available == statement.balance - held - reserved_fee
