@@ -80,12 +80,14 @@ def _observe_successor(revocations: Revocations, restored: Machine, successor: L
     replay = _Replay(Revocations(Machine()), Machine(), 0, successor, download)
     replay.run(None, successor.last_stored)
     user_ids = None
-    if _lacks_restored_entries(replay.machine, restored):
-        # What those entries granted is missing there too, although nobody took it away.
+    branch_index = _latest_branch_index(replay.machine, restored)
+    if branch_index < restored.index:
+        # What the entries after the branch granted is missing there too, although nobody took it away.
         with replay.reading(successor.backups[-1].name):
             oldest = replay.open_backup(successor.backups[-1])
-            user_ids = _losers(rebuild(oldest, oldest.first).machine, replay.machine)
-            user_ids |= _losers(rebuild(oldest, oldest.last).machine, replay.machine)
+            if oldest.first <= branch_index:  # otherwise the successor's first losses look the same
+                user_ids = _losers(rebuild(oldest, oldest.first).machine, replay.machine)
+                user_ids |= _losers(rebuild(oldest, oldest.last).machine, replay.machine)
     revocations.observe_state(replay.machine, user_ids)
     return replay.problems
 
@@ -97,15 +99,12 @@ def _losers(earlier: Machine, later: Machine) -> set[str]:
     return {user.user_id for user in losses.finish()}
 
 
-def _lacks_restored_entries(successor: Machine, restored: Machine) -> bool:
-    """Return True if a successor is known to have branched off before the restored entry."""
-    if restored.users.keys() - successor.users.keys():
-        return True
-    for user in successor.users.values():
-        is_new_placeholder = user.status_reason == PLACEHOLDER_REASON and user.user_id not in restored.users
-        if is_new_placeholder and user.created_index < restored.index:
-            return True
-    return False
+def _latest_branch_index(successor: Machine, restored: Machine) -> int:
+    """Return the last entry that a successor can have in common with the restored state."""
+    indexes = [user.created_index - 1 for user in restored.users.values() if user.user_id not in successor.users]
+    new_users = [user for user in successor.users.values() if user.user_id not in restored.users]
+    indexes += [user.created_index for user in new_users if user.status_reason == PLACEHOLDER_REASON]
+    return min([restored.index, *indexes])
 
 
 class _Replay:

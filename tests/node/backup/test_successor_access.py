@@ -116,3 +116,27 @@ async def test_a_key_that_was_revoked_after_a_real_rollback_stays_revoked(tmp_pa
     words = ["restore", *source, "--to", str(tmp_path / "new"), "--config", str(exchange.config.path)]
     assert await trio.to_thread.run_sync(main, words) == 0
     assert keys_in(tmp_path / "new") == []
+
+
+@pytest.mark.integration
+async def test_a_revocation_holds_after_the_successors_first_backups_have_expired(tmp_path, monkeypatch):
+    async with running_exchange(tmp_path, monkeypatch, random.Random(1), size=1) as exchange:
+        await exchange.apply(commands.CreateKey(ADA, "stolen", "stolen", digest("stolen"), 7))
+        await exchange.copy()
+        await exchange.apply(commands.RegisterUser("carl", "first of carl"))
+        before = await exchange.back_up()
+        await exchange.roll_back()
+        await exchange.trade(2)
+        await exchange.poll_until(lambda: exchange.backups()[0].exchange != before.exchange)
+        await exchange.apply(commands.EndKey(ADA, "stolen"))
+        for _ in range(3):
+            await exchange.trade(2)
+            await exchange.members["n1"].replica.take_snapshot()
+        newest = await exchange.back_up()
+    for backup in exchange.backups():
+        if backup.exchange == newest.exchange and backup.name != newest.name:
+            (exchange.store / backup.name).unlink()
+    source = [str(exchange.store / before.name), "--until", str(before.entry)]
+    words = ["restore", *source, "--to", str(tmp_path / "new"), "--config", str(exchange.config.path)]
+    assert await trio.to_thread.run_sync(main, words) == 0
+    assert keys_in(tmp_path / "new") == []
