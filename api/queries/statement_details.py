@@ -33,7 +33,7 @@ async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
         for table, where in (
             ("order_fees", f"trading_day = {day}"),
             ("positions", f"trading_day = {day} AND NOT expired"),
-            ("corrections", f"kind = 'SETTLEMENT_PRICE' AND corrected_day = {day} AND margin_change <> 0"),
+            ("corrections", f"kind = 'SETTLEMENT_PRICE' AND corrected_day = {day}"),
         )
     ]
     sql = f"SELECT * FROM {without_busts('fills')} AS kept WHERE trading_day = {day} {_LIMIT}"  # noqa: S608
@@ -47,7 +47,7 @@ async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
         previous = {name: previous.get(name) or _listing_price(instruments[name], day) for name in names}
     earlier = await _rows(context, "positions", account_id, f"trading_day = {eve} AND NOT expired")
     carried, held = await _lots(context, account_id, eve, earlier), await _lots(context, account_id, day, positions)
-    repriced = {row["instrument_id"] for row in corrections}
+    repriced = {row["instrument_id"] for row in corrections if _changes_margin(instruments[row["instrument_id"]], row)}
     lots = [
         lot
         for row in positions
@@ -55,6 +55,12 @@ async def of_day(context: ApiContext, account_id: str, day: int) -> Details:
     ]
     closed = list(_closed(instruments, fills, carried, previous))
     return Details(funds, fees, fills, closed, lots, is_complete=not gaps(context))
+
+
+def _changes_margin(instrument: Instrument, correction: Row) -> bool:
+    """Return True if a corrected price changes the margin of its lots. On the smaller side, the total stays."""
+    terms = instrument.terms
+    return bool(correction["margin_change"]) or not (terms.margin_long_amount or terms.margin_short_amount)
 
 
 async def _funds(context: ApiContext, account_id: str, eve: int, day: int) -> list[Row]:

@@ -5,11 +5,13 @@ from msgspec.structs import replace
 
 from api.render import objects as render
 from node.exchange.commands import Deposit, PlaceOrder, SetSchedule, modification
-from node.exchange.types import POSITION_LOTS_MAX, Offset, Role
+from node.exchange.types import POSITION_LOTS_MAX, MarginRule, Offset, Role
 from tests.api.diff.test_accounts import settle
 from tests.api.exchange import COPPER, YUAN, client
 from tests.api.rest.admin.test_previews import data
 from tests.api.rest.admin.test_trade_corrections import BUST, SETTLEMENT, bust, node, office, trade
+from tests.node.exchange.admin.test_settlement_correction import BY_RATE
+from tests.node.exchange.driver import copper
 
 pytestmark = pytest.mark.integration
 
@@ -183,3 +185,22 @@ async def test_settlement_staff_may_read_any_statement(node, office, role, statu
         key = (await data(http.post("/api/auth/keys", json={"name": "statements", "scopes": ["read"]})))["key"]
         http.headers["Authorization"] = f"Bearer {key}"
         assert (await http.get(f"/api/account/{office.hers}/statement/{day}/text")).status_code == status
+
+
+async def test_a_corrected_price_changes_the_margin_of_lots_on_the_smaller_side(node, office):
+    near, far = "SHFE.al2701", "SHFE.al2702"
+    terms = {"product": "al", "margin_rule": int(MarginRule.LARGER_SIDE)} | BY_RATE
+    await node.apply(copper(near, expiry_day=0, **terms), copper(far, expiry_day=0, **terms))
+    for name, direction, lots in ((near, 1, 1), (far, -1, 2)):
+        await node.apply(
+            PlaceOrder(office.hers, name, direction, 0, lots, 0, 7_000),
+            PlaceOrder(office.his, name, -direction, 0, lots, 0, 7_000),
+        )
+    day = node.machine.trading_day
+    await settle(node, 7_000)
+    prices = [{"instrument_id": near, "settlement_price": 72_000}]
+    await data(office.post(SETTLEMENT, json={"prices": prices, "trading_day": day, "reason": "a typo"}))
+    assert table(await text_of(office, day), "Positions Detail", ("Settlement Price", "Margin")) == [
+        ["72000.000", "36000.00"],
+        ["70000.000", "70000.00"],
+    ]
