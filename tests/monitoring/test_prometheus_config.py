@@ -123,3 +123,11 @@ def test_the_rules_load_once_whatever_path_names_the_directory(tmp_path):
     patterns = [f"{tmp_path}/rul*.yml"]
     merged = merge(yaml.safe_dump({"rule_files": patterns}), generated, tmp_path / ".." / tmp_path.name)
     assert yaml.safe_load(merged)["rule_files"] == patterns
+
+
+def test_unquoted_labels_keep_their_spelling(tmp_path):
+    labels = "labels: {live: True, country: +86, version: +1.10, since: 2026-01-05T01:02:03Z, rack: 0x1F}"
+    own = f"scrape_configs:\n  - job_name: machines\n    static_configs:\n      - {labels}\n"
+    merged = merge(own, monitoring_files.scrape(cluster(tmp_path)), tmp_path)
+    assert labels in merged
+    assert [job["job_name"] for job in yaml.safe_load(merged)["scrape_configs"]] == ["machines", "shop"]

@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from ruamel.yaml import YAML, YAMLError
+from ruamel.yaml.nodes import ScalarNode
+from ruamel.yaml.resolver import VersionedResolver
 
 AUTHORITY: Final = "qaexchange-ca.pem"  # the file that the scrape job trusts
 Section = dict[str, Any]
@@ -40,8 +42,19 @@ def merge(existing: str, generated: str, directory: Path) -> str | None:
     return existing if after == before else after
 
 
+class _TextResolver(VersionedResolver):
+    """Reads booleans, numbers and dates as text, so that a label such as `+86` keeps its spelling."""
+
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
+        tag = super().resolve(kind, value, implicit)
+        if kind is ScalarNode and str(tag).endswith((":bool", ":int", ":float", ":timestamp")):
+            return self.DEFAULT_SCALAR_TAG
+        return tag
+
+
 def _yaml() -> YAML:
     yaml = YAML()
+    yaml.Resolver = _TextResolver
     yaml.preserve_quotes = True
     yaml.width = 10_000  # do not wrap the operator's lines
     yaml.indent(mapping=2, sequence=4, offset=2)
