@@ -1,6 +1,6 @@
 """Computes one trading day of a product's price index, as `api.diff.market_data.index.points` defines it in SQL.
 
-A chart needs every day that is kept, and that SQL takes several times as long.
+A chart needs every day that is kept, and that SQL takes several times as long. It also does not know of busts.
 """
 
 from __future__ import annotations
@@ -70,6 +70,31 @@ class Index(msgspec.Struct, frozen=True):
         if not self.running_totals:
             points = points.with_columns(_change("volume", 0), _change("turnover", 0))
         return points.with_columns(display_column(Column("price", Kind.PRICE)))
+
+
+def undo_busts(trades: pl.LazyFrame, corrections: pl.DataFrame, weights: Weights) -> pl.LazyFrame:
+    """Give each busted trade of a day no volume, and the price and open interest of the last trade that counts.
+
+    The row stays, because TqSdk crashes if the id of a chart's last bar decreases.
+    """
+    name = pl.col("instrument_id").cast(pl.String)
+    busts = corrections.lazy().select(name, "trade_id", is_busted=True)
+    schema = {"instrument_id": pl.String(), "start_lots": pl.Int64(), "start_price": pl.Int64()}
+    starts = pl.LazyFrame(list(weights.months), schema, orient="row")
+    starts = starts.with_columns(display_column(Column("start_price", Kind.PRICE)))
+    rows = trades.with_columns(name).join(busts, on=["instrument_id", "trade_id"], how="left", maintain_order="left")
+    rows = rows.join(starts, on="instrument_id", how="left", maintain_order="left")
+    counts = pl.col("is_busted").is_null()
+
+    def last(column: str) -> pl.Expr:
+        return pl.when(counts).then(column).forward_fill().over("instrument_id")
+
+    return rows.with_columns(
+        price=pl.coalesce(last("price"), "start_price", "price"),
+        open_interest=pl.coalesce(last("open_interest"), "start_lots", 0),
+        volume=pl.when(counts).then("volume").otherwise(0),
+        turnover=pl.when(counts).then("turnover").otherwise(0),
+    ).drop("trade_id", "is_busted", "start_lots", "start_price")
 
 
 def main_on(rolls: list[tuple[int, str]], day: int) -> str:

@@ -22,9 +22,10 @@ import polars as pl
 
 from storage import row_counts
 from storage.archive import File
+from storage.history import MARKET_CORRECTIONS, TRADES
 from storage.queries.dataframes import HistoryFrames, TableScan, tables_of
 from storage.queries.index_bars import index_bars
-from storage.queries.index_points import TRADE_COLUMNS, Index, Weights, main_on
+from storage.queries.index_points import TRADE_COLUMNS, Index, Weights, main_on, undo_busts
 from storage.queries.query import BadQuery, Scope, Statement
 from storage.queries.segments import ANY, DAY, EMPTY, Segment, Span, within
 from storage.schema import is_import_part
@@ -172,7 +173,10 @@ class _Days:
             if scan.name == CUMULATIVE:
                 self._cumulative = history.frames([scan._replace(ordered=False)])[0].collect()
                 continue
-            for segment in (*history.segments(scan), *history.corrections(tables_of(scan.name)[0], scan)):
+            corrections = history.corrections(tables_of(scan.name)[0], scan)
+            if index is not None and scan.name == "trades":
+                corrections = history.corrections(TRADES, scan._replace(name="ticks"))  # the busts of its contracts
+            for segment in (*history.segments(scan), *corrections):
                 if is_import_part(segment.day):
                     days = self._imported_days(scan, segment)
                     if days != EMPTY:
@@ -337,11 +341,8 @@ class _Days:
             if scan.name == CUMULATIVE:
                 frames.append(self._until(day).lazy())
             elif scan.name == "trades" and self._request.index is not None:
-                by_contract = scan._replace(
-                    columns=TRADE_COLUMNS, ordered=True, grouped_by=frozenset(["instrument_id"])
-                )
-                (trades,) = self._history.read([(by_contract, own)])
-                frames.append(self._request.index.points(trades.filter(wanted), self._weights[day]))
+                trades = self._index_trades(scan, own, day, wanted)
+                frames.append(self._request.index.points(trades, self._weights[day]))
             else:
                 (frame,) = self._history.read([(scan, own)])
                 frames.append(self._combined(frame.filter(wanted), [day]))
@@ -349,6 +350,17 @@ class _Days:
         order = [name for name in self._request.order if name in rows]
         is_sorted = rows[order[0]].diff().gt(0).all()
         return rows if is_sorted else rows.sort(order)
+
+    def _index_trades(self, scan: TableScan, segments: Sequence[Segment], day: int, wanted: pl.Expr) -> pl.LazyFrame:
+        """Read the trades from which a day of an index is computed."""
+        busts = [segment for segment in self._segments[day] if segment.table is MARKET_CORRECTIONS]
+        columns = TRADE_COLUMNS | {"trade_id"} if busts else TRADE_COLUMNS
+        by_contract = scan._replace(columns=columns, ordered=True, grouped_by=frozenset(["instrument_id"]))
+        (trades,) = self._history.read([(by_contract, segments)])
+        if not busts:
+            return trades.filter(wanted)
+        (corrections,) = self._history.read([(TableScan(MARKET_CORRECTIONS.name), busts)])
+        return undo_busts(trades.filter(wanted), corrections.collect(), self._weights[day])
 
 
 def _reads_trades(statement: Statement) -> bool:

@@ -143,10 +143,11 @@ class Chart:
         one changes.
         """
         ask = self._shared.services.backend.ask
-        return {
-            name: (ask(ImportVersion(own)), ask(BustVersion(own)) if self._seconds else 0)
-            for name, own in self._sources().items()
-        }
+        versions = {}
+        for name, own in self._sources().items():
+            follows_busts = self._seconds or name.startswith(continuous.INDEX_PREFIX)  # a contract's ticks stay
+            versions[name] = ask(ImportVersion(own)), ask(BustVersion(own)) if follows_busts else 0
+        return versions
 
     def _sources(self) -> dict[str, list[str]]:
         """Return the instruments whose history each name in the chart reads."""

@@ -118,7 +118,7 @@ async def _read_bars(backend: Backend, source: Source, windows: BarWindows, **re
         request["batch_days"] = min(period // CLOCK_PERIODS[0], BATCH_DAYS_MAX)
     if windows.seconds > DAY:
         request["merge_sql"] = (
-            f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS if _has_busts(backend, source) else _PARTS} "
+            f"SELECT MIN(begun) AS begun, {_UNBUSTED_PARTS if backend.ask(BustVersion()) else _PARTS} "
             f"FROM (SELECT *, newest AS place, {_window(windows, 'begun')} AS bar FROM days) AS parts GROUP BY bar"
         )
     if isinstance(source, Continuous) and source.is_index:
@@ -150,10 +150,6 @@ def _select_bars(source: Source, windows: BarWindows) -> str:
     return f"SELECT {_BAR_COLUMNS}, day_began FROM bars LEFT JOIN ({openings}) AS openings USING (trading_day)"
 
 
-def _has_busts(backend: Backend, source: Source) -> bool:
-    return bool(backend.ask(BustVersion())) and not (isinstance(source, Continuous) and source.is_index)
-
-
 def _window(windows: BarWindows, time: str) -> str:
     return f"{time} - ({time} + {windows.offset_ns}) % {windows.length_ns}"
 
@@ -170,7 +166,7 @@ def _bars(backend: Backend, source: Source, windows: BarWindows, day_start: str 
             f"volume, open_interest FROM {klines})"
         )
     columns = _PARTS
-    busted = _has_busts(backend, source)
+    busted = backend.ask(BustVersion())
     if busted:  # never, on most exchanges
         columns = _UNBUSTED_PARTS
     if windows.base != TRADES:

@@ -18,11 +18,14 @@ from api.diff.market_data import charts, main_contracts
 from node.cli.trading.tqsdk import VENDOR_GUARD
 from node.exchange.commands import AdvanceClock, PlaceOrder, SetCalendar, SetSettlementPrices, SettleDay
 from node.exchange.trading_day.calendar import day_number, moment
+from node.exchange.types import Role
+from node.history.archiver import Archiver
 from tests.api.diff.client import Client
 from tests.api.diff.market import SECOND, newest_exchange
 from tests.api.diff.market_data.test_charts import DAY, chart
 from tests.api.diff.packages import PYTHON_VERSIONS, python, run
 from tests.api.exchange import COPPER, PASSWORD, Node
+from tests.api.exchange import client as rest_client
 from tests.node.exchange.driver import copper
 
 MAIN, INDEX, FEB, MAR = "KQ.m@SHFE.cu", "KQ.i@SHFE.cu", "SHFE.cu2702", "SHFE.cu2703"
@@ -272,3 +275,52 @@ async def test_the_files_for_backtests(market: Copper) -> None:
     assert table["SHFE.cu"] == [["20000103", COPPER], [str(node.machine.trading_day), FEB]]
     assert holidays == sorted(holidays) and holidays[-1] > str(year + 1)
     assert {"2020-01-01", "2020-01-02", "2026-10-01"} & set(holidays) == {"2020-01-01", "2026-10-01"}
+
+
+@pytest.mark.integration
+async def test_an_index_leaves_out_a_busted_trade(market: Copper, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = market.node
+    admin, _ = await node.add_trader("root", role=Role.ADMIN, cash=0)
+
+    async def bust_last_trade(name: str = COPPER) -> None:
+        trade_id = node.machine.instruments[name].venue.trade_count
+        async with rest_client(node, admin) as http:
+            body = {"instrument_id": name, "trade_id": trade_id, "reason": "fat finger"}
+            assert (await http.post("/admin/corrections/bust", json=body)).is_success
+
+    await market.trade((COPPER, 1, 70_000), (FEB, 1, 71_000))
+    await market.end_day()
+    busted_day = node.machine.trading_day
+    async with watching(node, INDEX) as client:
+        await market.trade((COPPER, 5, 76_000))
+        await arrived(client, INDEX, 73_500)
+        await bust_last_trade()
+        await market.trade((FEB, 1, 71_200))
+        await arrived(client, INDEX, 70_600)
+        await market.trade((COPPER, 2, 70_400))
+        await market.trade((COPPER, 5, 64_000))
+        await arrived(client, INDEX, 67_600)
+        await bust_last_trade()
+        await arrived(client, INDEX, 70_800)
+        await market.trade((FEB, 1, 71_400))
+        await arrived(client, INDEX, 70_900)
+        live = {seconds: series(client, INDEX, seconds) for seconds in DURATIONS}
+        prices = [70_500, 70_600, 70_800, 70_800, 70_900]
+        assert column(client, INDEX, TICKS, "last_price")[1:] == prices
+        assert column(client, INDEX, TICKS, "volume")[1:] == [0, 1, 3, 3, 4]
+        for seconds in (5, 60, 120):
+            assert column(client, INDEX, seconds, "close")[1:] == prices
+            assert column(client, INDEX, seconds, "volume")[1:] == [0, 1, 2, 0, 1]
+        assert column(client, INDEX, DAY, "open", "high", "low", "volume")[1] == (70_600, 70_900, 70_600, 4)
+        assert column(client, INDEX, WEEK, "high", "low", "volume") == [(70_900, 70_000, 5)]
+    await market.end_day()
+    async with watching(node, INDEX) as late:
+        assert {seconds: series(late, INDEX, seconds) for seconds in DURATIONS} == live
+    await node.apply(copper("SHFE.al2701", product="al", expiry_day=0))  # a table's newest day is never archived
+    await market.trade(("SHFE.al2701", 1, 70_000))
+    await bust_last_trade("SHFE.al2701")
+    await market.end_day()
+    pool = node.context.history.queries
+    await Archiver(pool._history, pool, keep_days=1, archive_days=0).once()
+    assert all(pool._history.archive.manifest[table][busted_day] for table in ("trades", "market_corrections"))
+    await check_history(node, live, INDEX, monkeypatch)
