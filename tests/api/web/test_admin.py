@@ -226,6 +226,7 @@ def test_the_console_neither_undoes_nor_silently_repeats_a_colleague(open_page: 
     deposit = page.locator("form", has=page.get_by_role("button", name="Deposit"))
     deposit.get_by_label("Amount").fill("500")
     deposit.get_by_label("Reference").fill("slip-77")
+    page.once("dialog", lambda dialog: dialog.accept())
     deposit.get_by_role("button").click()
     expect(deposit.locator("output")).to_contain_text("colleague has already booked")
 

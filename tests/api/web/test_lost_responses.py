@@ -166,9 +166,58 @@ def test_a_payment_from_another_computer_is_noticed(open_page, market):
     questions = answer_questions(page, agree=False)
     expect(deposit(page, "5000")).to_contain_text(BOOKED)
     assert balance(http, account) == 6_000
-    expect(deposit(page, "5000", Reference="slip-2")).to_have_text("Done: 5,000.00")
     (question,) = questions
     assert account in question and "5,000.00" in question and question.endswith("Book it again?")
+
+
+def test_a_payment_with_a_reference_is_checked_too(open_page, market):
+    _, http, account = market.trader(1_000)
+    for remark in ("rent", "savings"):
+        call(market.admin(), "POST", "/admin/deposit", account_id=account, amount=5_000, remark=remark)
+    page = open_page(f"admin/accounts/{account}?view=manage", market.admin())
+    result = deposit(page, "5000", Reference="slip-2")
+    for text in (BOOKED, "(rent)", "(savings)"):
+        expect(result).to_contain_text(text)
+    assert balance(http, account) == 11_000
+
+
+@pytest.mark.parametrize(("agree", "result", "total"), [(False, BOOKED, 1_700), (True, "Done", 2_400)])
+def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, agree, result, total):
+    _, http, account = market.trader(1_000)
+    name, colleague, _ = market.trader()
+    user_id = call(colleague, "GET", "/api/auth/me")["user_id"]
+    call(market.admin(), "POST", f"/admin/users/{user_id}/roles", roles=["Admin"])
+    path = f"admin/accounts/{account}?view=manage"
+    slow, held = open_page(path, market.admin()), []
+    questions = answer_questions(slow, agree)
+    slow.route("**/admin/deposit", lambda route: held.append(route), times=1)
+    output = deposit(slow, "700")
+    while not held:
+        slow.wait_for_timeout(50)
+    expect(deposit(open_page(path, market.login(name)), "700", Remark="slip 4")).to_have_text("Done: 700.00")
+    held[0].continue_()
+    expect(output).to_contain_text(result)
+    assert (balance(http, account), len(questions)) == (total, 1)
+
+
+@pytest.mark.parametrize(
+    ("reference", "result", "total"), [("", "Done", 1_000), ("slip-5", "use another reference", 3_000)]
+)
+def test_a_rejected_withdrawal_is_not_answered_with_its_old_error(open_page, market, reference, result, total):
+    _, http, account = market.trader(1_000)
+    page = open_page(f"admin/accounts/{account}?view=manage", market.admin())
+    form = page.locator("form", has=page.get_by_role("button", name="Withdraw"))
+
+    def withdraw():
+        form.get_by_label("Amount").fill("2000")
+        form.get_by_label("Reference").fill(reference)
+        form.get_by_role("button", name="Withdraw").click()
+        return form.locator("output")
+
+    expect(withdraw()).to_contain_text("withdrawable amount")
+    call(market.admin(), "POST", "/admin/deposit", account_id=account, amount=2_000)
+    expect(withdraw()).to_contain_text(result)
+    assert balance(http, account) == total
 
 
 def test_a_second_equal_payment_is_booked_after_one_question(open_page, market):
@@ -201,6 +250,7 @@ def test_no_payment_is_sent_if_the_transactions_cannot_be_read(open_page, market
 def test_a_repeated_adjustment_is_not_shown_as_done(open_page, market, amount, reference, result):
     _, http, account = market.trader(1_000)
     page = open_page(f"admin/corrections?kind=cash&account_id={account}", market.admin())
+    answer_questions(page, agree=bool(reference))
     for label, text in {"Amount": str(amount), "Reference": reference, "Reason": "typo"}.items():
         page.get_by_label(label).fill(text)
     preview, confirm = (page.get_by_role("button", name=name) for name in ("Preview", "Confirm"))

@@ -425,6 +425,10 @@ const TEXTS = {
   ],
   cashReference: ['凭证号', 'Reference'],
   cashReferenceHint: ['例如银行回单号，用于发现重复入账', 'Such as a bank slip number, to catch a double booking'],
+  referenceRejected: [
+    '您先前使用凭证号 {0} 的请求已被拒绝。如需重试，请改用其他凭证号。当时的原因：{1}',
+    'Your earlier request with the reference {0} was rejected. To try again, use another reference. The reason was: {1}',
+  ],
   referenceUsed: [
     '您已将凭证号 {0} 用于此账户的另一笔请求，本次未入账。请核对资金流水，或改用其他凭证号。',
     'You have already used the reference {0} for another request on this account, so nothing was booked now. Check its transactions, or use another reference.',

@@ -18,6 +18,11 @@ interface OrderOptions {
   isListed: (key: string) => boolean // the user can see that order, so she may mean a second one
 }
 
+interface PaymentOptions {
+  key: string // for a request that is not a retry
+  confirmedAfter: number | undefined // the log index of the equal payment that the user has just been asked about
+}
+
 const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next
 const tabAttempts = new Map<number, Attempt>() // by checksum; this tab still lacks an answer that another tab has got
 const releases = new Set<() => void>() // of the held buttons whose work has ended
@@ -76,15 +81,16 @@ export async function withKey<T>(
   body: object,
   send: (key: string) => Promise<T>,
   order?: OrderOptions,
-  confirmedAfter?: number,
+  payment?: PaymentOptions,
 ): Promise<T> {
+  const { key = newId(), confirmedAfter } = payment ?? {}
   const checksum = requestChecksum(path, body)
   const topic = checksumOf(order?.topic ?? [path, (body as { account_id?: string }).account_id])
   const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
   if (!isResend && confirmedAfter === undefined)
     confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
-  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now(), confirmedAfter }
+  const attempt = isResend ? same : { topic, checksum, key, time_ms: Date.now(), confirmedAfter }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)
   const login = logins
@@ -109,18 +115,19 @@ export async function withKey<T>(
 }
 
 /** Send a write that must not be executed twice. Its `request_id`, if any, is a payment's reference. */
-export function callOnce<T>(path: string, body: object, confirmedAfter?: number): Promise<T> {
+export function callOnce<T>(path: string, body: object, payment?: PaymentOptions): Promise<T> {
   const reference = (body as { request_id?: string }).request_id
   const send = async (key: string) => {
     if (!reference) return call<T>('POST', path, { ...body, request_id: key })
     if (unansweredKeys.has(key)) unansweredKeys.add(reference)
     else unansweredKeys.delete(reference) // it was unanswered for another request, if at all
     return call<T>('POST', path, body).catch((error: unknown) => {
-      const isReused = error instanceof ApiError && error.body.name === 'REQUEST_ID_REUSED'
-      throw isReused ? new Error(t('referenceUsed', reference)) : error
+      if (!(error instanceof ApiError)) throw error
+      if (error.body.name === 'REQUEST_ID_REUSED') throw new Error(t('referenceUsed', reference))
+      throw error.body.details.repeated ? new Error(t('referenceRejected', reference, error.message)) : error
     })
   }
-  return withKey(path, body, send, undefined, confirmedAfter)
+  return withKey(path, body, send, undefined, payment)
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

@@ -1,39 +1,72 @@
-/** Payments. The exchange's own records decide whether one may be a duplicate, so the rule holds on any computer. */
+/**
+ * Payments. The exchange's own records decide whether one may be a duplicate, so the rule holds on any computer.
+ *
+ * A payment's idempotency key is derived from those records. Two colleagues who send equal payments at the same moment
+ * therefore use the same key, and the exchange rejects the second one.
+ */
 import type { Flow } from './api'
 import { exactMoney, formatTime } from './format'
 import { Declined, callOnce, forgetAttempts } from './intention'
-import { call } from './session'
+import { ApiError, call } from './session'
+import { checksumOf } from './unanswered'
 import { t, type Word } from './words'
 
-const RECENT_NS = 24 * 3600e9
+const DAY_NS = 24 * 3600e9
+const PAGE_SIZE = 200
+const LISTED_MAX = 5 // in the question
 
 type Payment = Pick<Flow, 'account_id' | 'transaction_type' | 'amount'>
 
-/** Return the newest equal payment of the last 24 hours, among the account's latest 200 transactions. */
-async function findEqual({ account_id, transaction_type, amount }: Payment): Promise<Flow | undefined> {
+interface EqualPayments {
+  recent: Flow[] // of the last 24 hours, newest first
+  lastIndex: number // no equal payment of that period has a later log index
+  keyPrefix: string // changes with each equal payment, and before one leaves that period
+}
+
+/** Find the equal payments among the account's latest transactions. */
+async function findEqual({ account_id, transaction_type, amount }: Payment): Promise<EqualPayments> {
   try {
     const { state_time_ns } = await call<{ state_time_ns: number }>('GET', '/api/time') // a recording has its own dates
-    const path = `/api/account/${account_id}/transactions?page_size=200&start_ns=${state_time_ns - RECENT_NS}`
+    const path = `/api/account/${account_id}/transactions?page_size=${PAGE_SIZE}&start_ns=${state_time_ns - DAY_NS}`
     const { records } = await call<{ records: Flow[] }>('GET', path)
-    return records.find((flow) => flow.transaction_type === transaction_type && flow.amount === amount)
+    const recent = records.filter((flow) => flow.transaction_type === transaction_type && flow.amount === amount)
+    const lastIndex = (recent[0] ?? records[PAGE_SIZE - 1])?.log_index ?? 0
+    const checksum = checksumOf([transaction_type, amount, Math.floor(state_time_ns / DAY_NS)])
+    return { recent, lastIndex, keyPrefix: `web${checksum}-${lastIndex}` }
   } catch (error) {
     throw new Error(t('paymentUnchecked', (error as Error).message))
   }
 }
 
-/** Send a payment. If it has no reference and an equal one is booked, ask first. Throws Declined. */
-export async function pay<T>(path: string, body: object, payment: Payment): Promise<T> {
-  const booked = !(body as { request_id?: string }).request_id && (await findEqual(payment))
-  if (!booked) return callOnce<T>(path, body)
-  forgetAttempts(path, body, booked.log_index)
-  const kind = t(booked.transaction_type as Word)
-  const fact = t(
-    'equalPayment',
-    booked.account_id,
-    kind,
-    exactMoney(booked.amount),
-    formatTime(booked.time_ns, 'moment'),
-  )
+/** Ask whether to book a payment beside the equal ones. Throws Declined. */
+function confirmEqual({ account_id, transaction_type, amount }: Payment, booked: Flow[]): void {
+  const describe = (flow: Flow) => formatTime(flow.time_ns, 'moment') + (flow.remark ? ` (${flow.remark})` : '')
+  const times = booked.slice(0, LISTED_MAX).map(describe)
+  if (booked.length > LISTED_MAX) times.push('…')
+  const fact = t('equalPayment', account_id, t(transaction_type as Word), exactMoney(amount), times.join(', '))
   if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
-  return callOnce<T>(path, body, booked.log_index)
+}
+
+/** Return true if an error is about an earlier request with the same key. */
+const isKeyTaken = (error: unknown) =>
+  error instanceof ApiError &&
+  (error.body.details.repeated === true || ['REQUEST_ID_REUSED', 'PAYMENT_ALREADY_BOOKED'].includes(error.body.name))
+
+/** Send a payment. If an equal one is booked, ask first. Throws Declined. */
+export async function pay<T>(path: string, body: object, payment: Payment): Promise<T> {
+  const hasReference = Boolean((body as { request_id?: string }).request_id)
+  let confirmedAfter: number | undefined
+  for (let takenKeys = 0; ; takenKeys++) {
+    const { recent, lastIndex, keyPrefix } = await findEqual(payment)
+    if (recent.length && confirmedAfter !== lastIndex) {
+      forgetAttempts(path, body, lastIndex)
+      confirmEqual(payment, recent)
+      confirmedAfter = lastIndex
+    }
+    try {
+      return await callOnce<T>(path, body, { key: `${keyPrefix}-${takenKeys}`, confirmedAfter })
+    } catch (error) {
+      if (hasReference || !isKeyTaken(error)) throw error
+    }
+  }
 }
