@@ -181,8 +181,15 @@ def test_a_payment_with_a_reference_is_checked_too(open_page, market):
     assert balance(http, account) == 11_000
 
 
-@pytest.mark.parametrize(("agree", "result", "total"), [(False, BOOKED, 1_700), (True, "Done", 2_400)])
-def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, agree, result, total):
+@pytest.mark.parametrize(
+    ("reference", "agree", "question", "result", "total"),
+    [
+        ("", False, "Book it again?", BOOKED, 1_700),
+        ("", True, "Book it again?", "Done", 2_400),
+        ("slip-4", True, "reverse one.", "Done", 2_400),
+    ],
+)
+def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, reference, agree, question, result, total):
     _, http, account = market.trader(1_000)
     name, colleague, _ = market.trader()
     user_id = call(colleague, "GET", "/api/auth/me")["user_id"]
@@ -191,13 +198,28 @@ def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, agre
     slow, held = open_page(path, market.admin()), []
     questions = answer_questions(slow, agree)
     slow.route("**/admin/deposit", lambda route: held.append(route), times=1)
-    output = deposit(slow, "700")
+    output = deposit(slow, "700", Reference=reference)
     while not held:
         slow.wait_for_timeout(50)
     expect(deposit(open_page(path, market.login(name)), "700", Remark="slip 4")).to_have_text("Done: 700.00")
-    held[0].continue_()
+    with slow.expect_event("dialog"):
+        held[0].continue_()
     expect(output).to_contain_text(result)
     assert (balance(http, account), len(questions)) == (total, 1)
+    assert questions[0].endswith(question)
+
+
+def test_an_account_with_many_payments_gets_each_equal_one(open_page, market):
+    _, http, account = market.trader(1_000)
+    admin = market.admin()
+    page = open_page(f"admin/accounts/{account}?view=manage", admin)
+    expect(deposit(page, "700")).to_have_text("Done: 700.00")
+    for _ in range(215):
+        call(admin, "POST", "/admin/deposit", account_id=account, amount=1)
+    answer_questions(page, agree=True)
+    for amount in (5, 700, 5):
+        expect(deposit(page, str(amount))).to_have_text(f"Done: {amount}.00")
+    assert balance(http, account) == 2_625
 
 
 @pytest.mark.parametrize(

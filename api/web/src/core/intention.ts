@@ -20,7 +20,7 @@ interface OrderOptions {
 
 interface PaymentOptions {
   key: string // for a request that is not a retry
-  confirmedAfter: number | undefined // the log index of the equal payment that the user has just been asked about
+  confirmedAfter: number | undefined // the log index of the equal payment that the user has confirmed
 }
 
 const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next

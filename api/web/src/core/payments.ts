@@ -14,6 +14,7 @@ import { t, type Word } from './words'
 const DAY_NS = 24 * 3600e9
 const PAGE_SIZE = 200
 const LISTED_MAX = 5 // in the question
+const TRIES_MAX = 50
 
 type Payment = Pick<Flow, 'account_id' | 'transaction_type' | 'amount'>
 
@@ -38,35 +39,42 @@ async function findEqual({ account_id, transaction_type, amount }: Payment): Pro
   }
 }
 
-/** Ask whether to book a payment beside the equal ones. Throws Declined. */
-function confirmEqual({ account_id, transaction_type, amount }: Payment, booked: Flow[]): void {
+function describeEqual({ account_id, transaction_type, amount }: Payment, booked: Flow[]): string {
   const describe = (flow: Flow) => formatTime(flow.time_ns, 'moment') + (flow.remark ? ` (${flow.remark})` : '')
   const times = booked.slice(0, LISTED_MAX).map(describe)
   if (booked.length > LISTED_MAX) times.push('…')
-  const fact = t('equalPayment', account_id, t(transaction_type as Word), exactMoney(amount), times.join(', '))
-  if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
+  return t('equalPayment', account_id, t(transaction_type as Word), exactMoney(amount), times.join(', '))
 }
 
-/** Return true if an error is about an earlier request with the same key. */
-const isKeyTaken = (error: unknown) =>
-  error instanceof ApiError &&
-  (error.body.details.repeated === true || ['REQUEST_ID_REUSED', 'PAYMENT_ALREADY_BOOKED'].includes(error.body.name))
+/** Tell the user if an equal payment under another key was booked while hers was on its way. */
+async function reportRace(payment: Payment, checkedIndex: number): Promise<void> {
+  const { recent } = await findEqual(payment)
+  const newer = recent.filter((flow) => flow.log_index > checkedIndex)
+  if (newer.length > 1) alert(t('paymentRace', describeEqual(payment, newer)))
+}
 
 /** Send a payment. If an equal one is booked, ask first. Throws Declined. */
 export async function pay<T>(path: string, body: object, payment: Payment): Promise<T> {
   const hasReference = Boolean((body as { request_id?: string }).request_id)
   let confirmedAfter: number | undefined
-  for (let takenKeys = 0; ; takenKeys++) {
+  let usedKeys = 0 // by this user's rejected attempts
+  for (let tries = 1; ; tries++) {
     const { recent, lastIndex, keyPrefix } = await findEqual(payment)
     if (recent.length && confirmedAfter !== lastIndex) {
       forgetAttempts(path, body, lastIndex)
-      confirmEqual(payment, recent)
+      const fact = describeEqual(payment, recent)
+      if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
       confirmedAfter = lastIndex
+      usedKeys = 0
     }
     try {
-      return await callOnce<T>(path, body, { key: `${keyPrefix}-${takenKeys}`, confirmedAfter })
+      const result = await callOnce<T>(path, body, { key: `${keyPrefix}-${usedKeys}`, confirmedAfter })
+      reportRace(payment, lastIndex).catch(() => {}) // the payment is booked either way
+      return result
     } catch (error) {
-      if (hasReference || !isKeyTaken(error)) throw error
+      if (hasReference || !(error instanceof ApiError) || tries === TRIES_MAX) throw error
+      if (error.body.details.repeated || error.body.name === 'REQUEST_ID_REUSED') usedKeys++
+      else if (error.body.name !== 'PAYMENT_ALREADY_BOOKED') throw error
     }
   }
 }
