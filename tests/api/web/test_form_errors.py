@@ -36,6 +36,7 @@ def test_no_list_is_empty_or_loading_after_its_request_has_failed(open_page, mar
     found = {}
     for path in [*TRADER_PAGES, *(f"admin/{one}" for one in console)]:
         page.evaluate("path => showPage(path)", path)
+        expect(page.locator("main .empty", has_text=re.compile("^…$")), f"{path} is still loading").to_have_count(0)
         if lists := page.evaluate(EMPTY_LISTS):
             found[path] = lists
     assert found == {"positions": ["positions"]}  # the page got them before the failures, and there are none
@@ -97,6 +98,7 @@ def test_an_unanswered_query_has_no_unknown_outcome(open_page, market):
 def test_a_deposit_is_in_whole_fen(open_page, market):
     _, trader, account = market.trader(1_000)
     for page in (open_page("account", trader), open_page(f"admin/accounts/{account}?view=manage", market.admin())):
+        page.on("dialog", lambda dialog: dialog.accept())  # the second deposit equals the first
         form = page.locator("form", has=page.get_by_role("button", name="Deposit"))
         form.get_by_label("Amount").fill("0.001")
         form.get_by_role("button").click()
