@@ -8,10 +8,10 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 90
     container:
-      image: debian:12
+      image: python:3.15-bookworm
       options: --privileged --init --shm-size 2g  # for network namespaces and FUSE
     steps:
-      - run: apt-get update && apt-get install --yes build-essential ca-certificates curl git jq procps python3-dev python3-venv
+      - run: apt-get update && apt-get install --yes build-essential ca-certificates curl git jq procps
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0  # the upgrade tests run earlier releases
@@ -30,8 +30,8 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - run: python -m pip install -c constraints.txt uv
-      - run: python -m uv venv --python 3.13
+      - run: python -m uv venv --python 3.15
       - run: python -m uv pip install --python .venv -c constraints.txt ".[dev]"
       - run: python -m uv run --no-project --python .venv python -X utf8 -m pytest

@@ -11,14 +11,12 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
 from api.errors import SERVICE_UNAVAILABLE, Unavailable
 from consensus.network.system import is_abandoned
-
-T = TypeVar("T")
 
 POLL_S: Final = 0.1  # between looks at a connection, on systems without epoll
 
@@ -35,7 +33,7 @@ def serving_client(descriptor: int) -> Iterator[None]:
         _client.reset(before)
 
 
-async def while_connected(work: Callable[[], Awaitable[T]]) -> T:
+async def while_connected[T](work: Callable[[], Awaitable[T]]) -> T:
     """Run `work`, and cancel it if the client disconnects. The result of completed work is never dropped.
 
     Raises Unavailable if the work was cancelled. Only a client that half-closed its connection sees that error.

@@ -309,7 +309,7 @@ class ApiServer:
         """
         try:
             left = await self.fast_path.serve(stream, first, address)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return b""
         return await self._detector.read(stream, left) if left else b""
 

@@ -142,9 +142,9 @@ async def open_accounts(urls: list[str]) -> tuple[tuple[str, str], ...]:
             await client.login(name, password)
         while not await _listed(buyer):  # noqa: ASYNC110 (a moment after the cluster can commit)
             await trio.sleep(0.05)
-        for number in range(CONNECTIONS):
-            client = buyer if number % 2 else seller
-            account = await client.open_account(f"{number}", init_cash=INIT_CASH)
+        for index in range(CONNECTIONS):
+            client = buyer if index % 2 else seller
+            account = await client.open_account(f"{index}", init_cash=INIT_CASH)
             assert client.token is not None
             traders.append((client.token, account.account_id))
     return tuple(traders)

@@ -67,7 +67,7 @@ def machine() -> str:
     try:
         lines = Path("/proc/cpuinfo").read_text().splitlines()
         model = next(line.partition(":")[2].strip() for line in lines if line.startswith("model name"))
-    except (OSError, StopIteration):
+    except OSError, StopIteration:
         pass
     return f"{len(os.sched_getaffinity(0))} × {model}"
 

@@ -97,7 +97,7 @@ def run(benchmark: Benchmark, *, quick: bool) -> Run:
 def _commit() -> str:
     try:
         found = subprocess.run(["git", "rev-parse", "--short", "HEAD"], cwd=ROOT, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return "unknown"
     return found.stdout.decode().strip()
 

@@ -69,7 +69,7 @@ def _cpu_ms() -> float:
 def _children(task: Path) -> list[str]:
     try:
         return (task / "children").read_text().split()
-    except (FileNotFoundError, ProcessLookupError):  # the thread has ended
+    except FileNotFoundError, ProcessLookupError:  # the thread has ended
         return []
 
 

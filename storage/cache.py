@@ -5,15 +5,11 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 from operator import itemgetter
-from typing import Generic, TypeVar
 
 from cachetools import LRUCache
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class Cache(Generic[K, V]):
+class Cache[K, V]:
     """A thread-safe LRU cache in which each value has a cost, such as its size. The total cost is limited to
     `capacity`, so a value that costs more than that is not kept.
     """

@@ -105,7 +105,7 @@ def _from_values(table: Table, values: Sequence[bytes]) -> list[Change]:
 def from_columns(table: Table, columns: Sequence[Sequence[Any]]) -> list[Change]:
     """Build changes from the stored values of each column. A code may be given by its number or its name."""
     converted = [convert(values) for convert, values in zip(_CONVERTERS[table], columns, strict=True)]
-    return list(map(_STRUCTS[table], *converted))
+    return list(map(_STRUCTS[table], *converted, strict=False))
 
 
 class _CodeNames(dict[Any, str | None]):

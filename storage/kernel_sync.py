@@ -27,7 +27,7 @@ class KernelSync:
         operation.set_callback(self._results.append)
         try:
             return bool(self._context.submit(operation))
-        except (OSError, ValueError, OverflowError, SystemError):  # caio's classes for the errors of `io_submit`
+        except OSError, ValueError, OverflowError, SystemError:  # caio's classes for the errors of `io_submit`
             return False
 
     def wait(self, timeout_s: float | None) -> bool:
@@ -55,5 +55,5 @@ def open_kernel_sync() -> KernelSync | None:
             return None
         try:
             return KernelSync(caio.linux_aio)
-        except (OSError, SystemError):  # such as at the limit `fs.aio-max-nr`
+        except OSError, SystemError:  # such as at the limit `fs.aio-max-nr`
             return None

@@ -90,7 +90,7 @@ class Layout:
             columns["instrument_id"] = [instruments[number - 1] for number in accumulate(columns[NEW_INSTRUMENT])]
             columns["client_order_id"] = [name for block in blocks for name in block.client_order_ids]
         shared = [(block.trading_day, block.log_index, block.timestamp, block.name) for block in blocks]
-        by_column = zip(*chain.from_iterable(map(repeat, shared, counts)), strict=True)
+        by_column = zip(*chain.from_iterable(map(repeat, shared, counts, strict=False)), strict=True)
         columns.update(zip(("trading_day", "log_index", "timestamp", self.name), by_column, strict=True))
         total = sum(counts)
         return [columns.get(name) or [value] * total for name, value in defaults.items()]

@@ -67,7 +67,7 @@ def read(path: str, name: str) -> Count | None:
     """Return a file's count of the rows with this `name_of` their key, or None if it is missing or damaged."""
     try:
         metadata = pq.read_metadata(path).metadata or {}
-    except (OSError, ValueError, pa.ArrowException):
+    except OSError, ValueError, pa.ArrowException:
         return None
     counts = metadata.get(COUNTS, b"")
     if metadata.get(CHECKSUM) != xxh3_128_hexdigest(counts).encode():

@@ -9,6 +9,7 @@ Commands that need a terminal or different interpreter settings run the real exe
 
 from __future__ import annotations
 
+import ctypes
 import marshal
 import os
 import selectors
@@ -31,6 +32,13 @@ LAUNCHER: Final = Path(__file__).with_name("launcher.py")
 REAL: Final = Path(sys.executable).with_name("qaexchange")
 INTERPRETED: Final = {"QAEXCHANGE_COMPILED": "no"}  # the default, even if a test clears the environment
 PEER: Final = struct.Struct("3i")  # SO_PEERCRED: pid, uid, gid
+
+
+def pidfd_open(pid: int) -> int:
+    """Make the system call of `os.pidfd_open`, which some builds of Python lack."""
+    descriptor = ctypes.CDLL(None).syscall(434, pid, 0)
+    assert descriptor >= 0
+    return descriptor
 
 
 @dataclass(frozen=True)
@@ -113,7 +121,7 @@ class CliServer:
         parent = self._parent(words)
         more = {"program": program, "directory": directory, "umask": umask, "ignored": ignored}
         pid = parent.fork(words, environ, descriptors, beside=beside, **more)
-        running = Running(parent, pid, os.pidfd_open(pid))
+        running = Running(parent, pid, pidfd_open(pid))
         self._running[launcher] = running
         self._ready.register(launcher, selectors.EVENT_READ, launcher)
         self._ready.register(running.handle, selectors.EVENT_READ, launcher)
@@ -132,7 +140,7 @@ class CliServer:
             with suppress(ConnectionResetError):  # the launcher was killed with unread data
                 number = launcher.recv(1)
         if number:
-            signal.pidfd_send_signal(self._running[launcher].handle, number[0])
+            os.kill(self._running[launcher].pid, number[0])  # `_end` has not reaped it, so the pid is still its own
         else:
             self._end(launcher)
 
@@ -140,7 +148,7 @@ class CliServer:
         """Kill the launcher's command if it is still running, and send its exit status."""
         running = self._running.pop(launcher)
         with suppress(ProcessLookupError):
-            signal.pidfd_send_signal(running.handle, signal.SIGKILL)
+            os.kill(running.pid, signal.SIGKILL)
         status: int = running.parent.ask({"pid": running.pid, "options": 0})
         for one in (launcher, running.handle):
             self._ready.unregister(one)

@@ -7,7 +7,7 @@ A `Query` is answered at once from this node's state. An `Operation` goes throug
 
 from __future__ import annotations
 
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -39,10 +39,8 @@ from api.schemas import trading as trading_schemas
 from node.views.candles import Bar
 from qaexchange.bodies.conditionals import ConditionalRow
 
-T = TypeVar("T")
 
-
-class Query(msgspec.Struct, Generic[T], frozen=True, tag=True):
+class Query[T](msgspec.Struct, frozen=True, tag=True):
     """Base class of read-only queries, which are answered at once from this node's state. T is the result type."""
 
 
@@ -332,7 +330,7 @@ class EndOfDay(Query[int], frozen=True):
     day: int
 
 
-class Operation(msgspec.Struct, Generic[T], frozen=True, tag=True):
+class Operation[T](msgspec.Struct, frozen=True, tag=True):
     """Base class of asynchronous requests, which write to the Raft log or wait for other nodes. T is the result type.
     Any of them may raise Unavailable.
     """
@@ -474,10 +472,7 @@ class CancelConditional(Operation[None], frozen=True):
     conditional_order_id: str
 
 
-L = TypeVar("L")
-
-
-class Topic(msgspec.Struct, Generic[L], frozen=True, tag=True):
+class Topic[L](msgspec.Struct, frozen=True, tag=True):
     """Base class of the topics that a WebSocket session can subscribe to. L is the listener type."""
 
 

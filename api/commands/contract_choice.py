@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 from zlib import crc32
 
 from api.errors import ApiError, Refused
@@ -18,12 +18,10 @@ from node.exchange.funds.ledger import Account
 from node.exchange.limits.idempotency import Request
 from node.exchange.machine import Machine
 
-C = TypeVar("C", bound=Command)
-
 RETRY_CANDIDATES_MAX: Final = 36  # a retried order is compared with this many of a product's newest contracts
 
 
-def command_for(
+def command_for[C: Command](
     machine: Machine,
     account: Account,
     name: str,
@@ -57,7 +55,9 @@ def command_for(
     return make(held[0])
 
 
-def first_attempt(first: Request, contracts: Sequence[Instrument], make: Callable[[Instrument], C]) -> C | None:
+def first_attempt[C: Command](
+    first: Request, contracts: Sequence[Instrument], make: Callable[[Instrument], C]
+) -> C | None:
     """Rebuild the command of a retried order whose name, such as a product code, can stand for several contracts.
 
     Try the newest of those contracts until the command's checksum equals the one stored for the `first` attempt.

@@ -145,12 +145,12 @@ def place_order(
     return _for_contract(machine, account, terms, partial(order_command, account, terms))
 
 
-def _for_contract(
+def _for_contract[C: Command](
     machine: Machine,
     account: Account,
     terms: trading_schemas.OrderTerms | trading_schemas.PlaceConditional,
-    make: Callable[[Instrument], contract_choice.C],
-) -> contract_choice.C:
+    make: Callable[[Instrument], C],
+) -> C:
     first = account.client_orders.get(terms.client_order_id)
     closes = 0 if terms.offset == "OPEN" else -DIRECTION[terms.direction]
     return contract_choice.command_for(machine, account, terms.instrument_id, make, first=first, closes=closes)

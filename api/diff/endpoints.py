@@ -54,7 +54,7 @@ def _authenticate(shared: SharedState, authorization: str, address: str) -> _Han
     token = authorization.partition(" ")[2].strip()
     try:
         caller = shared.services.backend.ask(IdentifyTicket(token, address))
-    except (Unauthenticated, Forbidden):
+    except Unauthenticated, Forbidden:
         caller = None
     return _Handshake(caller, program_start(token))
 

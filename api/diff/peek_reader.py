@@ -112,7 +112,7 @@ class PeekReader:
                 waiting.peeked()
                 return
             waiting.came = data
-        except (BlockingIOError, ssl.SSLWantReadError):
+        except BlockingIOError, ssl.SSLWantReadError:
             return
         except ssl.SSLWantWriteError:
             pass

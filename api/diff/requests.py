@@ -137,7 +137,7 @@ def read(payload: bytes | bytearray | memoryview) -> dict[str, Any] | None:
     """
     try:
         pack = _decode(payload)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return None
     return pack if isinstance(pack, dict) and isinstance(pack.get("aid"), str) else None
 

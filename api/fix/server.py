@@ -147,7 +147,7 @@ class Connection:
                 await self._stream.send_eof()
                 while await self._stream.receive_some(RECEIVE_BYTES):
                     pass
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
 
     async def _serve_client(self) -> None:
@@ -156,7 +156,7 @@ class Connection:
             with trio.fail_after(LOGON_TIMEOUT_S):
                 while not bodies and not self._framer.garbled:
                     bodies = await self._receive()
-        except (EOFError, UnreadableStream, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError):
+        except EOFError, UnreadableStream, trio.TooSlowError, trio.BrokenResourceError, trio.ClosedResourceError:
             return
         await self._services.leadership.known()
         await pace_new()

@@ -194,7 +194,7 @@ class Session:
                     self._alive()
             except (LogOut, UnreadableStream) as reason:
                 self.end_reason = str(reason)
-            except (EOFError, trio.BrokenResourceError, trio.ClosedResourceError):
+            except EOFError, trio.BrokenResourceError, trio.ClosedResourceError:
                 self._delivery.closed()
                 self.abort("the client disconnected")
                 return

@@ -12,6 +12,8 @@ import trio
 from hypercorn.typing import ASGISendCallable, HTTPScope
 from msgspec.structs import replace
 from quart import Quart, Response, request
+from quart.ctx import AppContext
+from quart.typing import ResponseTypes
 from quart.wrappers.response import ResponseBody
 from quart_trio import QuartTrio
 from quart_trio.asgi import TrioASGIHTTPConnection
@@ -36,6 +38,7 @@ from api.http.dispatch import (
     internal_error_response,
     uploading,
 )
+from api.http.limited_input import LimitedRequest, LimitedWebsocket
 from api.http.origins import preflight_response
 from api.identity import forwarded
 from api.limits.defaults import BODY_TIMEOUT_S, RETRY_MS
@@ -120,12 +123,14 @@ class ApiApp(QuartTrio):
 
     asgi_http_class = SafeHTTPConnection
     asgi_websocket_class = websocket_routes.WebsocketConnection
+    request_class = LimitedRequest
+    websocket_class = LimitedWebsocket
 
     def __init__(self, services: Services) -> None:
         super().__init__("qaexchange", static_folder=None)
         self._services = services
 
-    async def full_dispatch_request(self, request_context: Any = None) -> Any:  # its type depends on Quart's version
+    async def full_dispatch_request(self, ctx: AppContext) -> ResponseTypes:
         services = self._services
         if request.method == "OPTIONS" and "Access-Control-Request-Method" in request.headers:
             return _response(preflight_response(services, _http_request()))
@@ -135,7 +140,7 @@ class ApiApp(QuartTrio):
                 # close the connection.
                 with uploading(services, _http_request()):
                     await request.get_data(as_text=False)
-            return await super().full_dispatch_request(request_context)
+            return await super().full_dispatch_request(ctx)
         except ApiError as error:
             error.body = replace(error.body, outcome="unknown")  # the unread body may have a key that was executed
             return _response(error_response(services, error, _http_request()))

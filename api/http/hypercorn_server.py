@@ -211,7 +211,7 @@ class Connection(TCPServer):
                         pass
                 elif self._reader is not None:
                     await self._read_all.wait()
-            except (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError:
                 pass
         await super()._close()
 
@@ -240,6 +240,6 @@ class Connection(TCPServer):
         async with self.send_lock:
             try:
                 await send_in_pieces(self._socket_stream, held)
-            except (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError):
+            except trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError:
                 await trio.aclose_forcefully(self._socket_stream)
                 await self.protocol.handle(Closed())

@@ -73,13 +73,13 @@ async def tunnel(near: ClientStream, far: trio.abc.Stream, first: bytes) -> None
                 if source is near and isinstance(far, trio.SocketStream):  # TLS cannot close only one direction
                     await far.send_eof()
                     return
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
             nursery.cancel_scope.cancel()
 
         try:
             await far.send_all(first)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             return
         nursery.start_soon(pass_on, near, far)
         nursery.start_soon(pass_on, far, near)

@@ -28,7 +28,7 @@ class HandshakeDetector:
                 while not self._is_enough(begun) and (data := await receive_in_turn(stream, HEAD_BYTES_MAX)):
                     begun += data
                 return begun
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         return b""
 

@@ -135,7 +135,7 @@ async def send_error(stream: ClientStream, error: ApiError) -> None:
             await stream.send_eof()
             while await stream.receive_some():  # closing with unread input would reset the connection
                 pass
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
 
 
@@ -170,7 +170,7 @@ class Handshakes:
                     return await TlsStream.over(stream, self.context, pace=lambda: next(steps)())
                 if first:
                     await send_error(stream, Malformed(_PLAIN))
-        except (OSError, trio.ClosedResourceError, trio.TooSlowError):
+        except OSError, trio.ClosedResourceError, trio.TooSlowError:
             pass  # the handshake failed or the client disconnected, so no error can be sent
         await trio.aclose_forcefully(stream)
         return None

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 from hypercorn.typing import ASGIReceiveCallable, ASGISendCallable
-from quart import Response, websocket
+from quart import Response, Websocket, websocket
 from quart_trio.asgi import TrioASGIWebsocketConnection
 from websockets.datastructures import Headers
 
@@ -38,12 +38,14 @@ class WebsocketConnection(TrioASGIWebsocketConnection):
         else:  # `api.http.websocket_stream` enforces the limits, and only for HTTP/1.1
             await send({"type": "websocket.close", "code": 1002, "reason": None})
 
-    async def handle_messages(self, nursery: trio.Nursery, receive: ASGIReceiveCallable) -> None:  # type: ignore[override]
-        with self.send_channel:
-            while (event := await receive())["type"] != "websocket.disconnect":
-                if event["type"] == "websocket.receive":
-                    text = event.get("text")
-                    await self.send_channel.send(text if text is not None else event.get("bytes") or b"")
+    async def handle_messages(  # type: ignore[override]
+        self, nursery: trio.Nursery, websocket: Websocket, receive: ASGIReceiveCallable
+    ) -> None:
+        while (event := await receive())["type"] != "websocket.disconnect":
+            if event["type"] == "websocket.receive":
+                text = event.get("text")
+                await websocket.buffer.put(text if text is not None else event.get("bytes") or b"")
+        websocket.buffer.disconnect()
 
 
 def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awaitable[Response | None]]:

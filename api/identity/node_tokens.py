@@ -54,11 +54,11 @@ def _verify(keys: TokenKeys, audience: str, token: str, now_s: float) -> tuple[s
     if len(token) > TOKEN_CHARACTERS_MAX:
         raise Unauthenticated("this route is for the other nodes of the cluster, and requires a node's token")
     try:
-        kid, key, algorithm = keys.verifier(token)
+        kid, key = keys.verifier(token)
         claims: dict[str, Any] = jwt.decode(  # expiry is checked below, against the injected clock
             token,
             key,
-            algorithms=[algorithm],
+            algorithms=[key.algorithm_name],
             audience=audience,
             issuer=ISSUER,
             options={"require": ["iss", "aud", "sub", "exp"], "verify_exp": False},

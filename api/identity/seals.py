@@ -70,5 +70,5 @@ class Seals:
         try:
             data = urlsafe_b64decode(sealed + "=" * (-len(sealed) % 4))
             return AESGCM(key).decrypt(data[:NONCE_BYTES], data[NONCE_BYTES:], purpose.encode())
-        except (ValueError, InvalidTag):
+        except ValueError, InvalidTag:
             raise UnsealError("the secret is damaged or was encrypted for another purpose") from None

@@ -60,7 +60,7 @@ def program_start(token: str) -> ProgramStart | None:
         if str(claims.get("aud", "")).endswith("/diff"):
             issued_s = msgspec.convert(claims.get("auth_time", claims.get("iat")), int)
             return ProgramStart(issued_s * 10**9, 0)
-    except (jwt.InvalidTokenError, ValueError, RecursionError):
+    except jwt.InvalidTokenError, ValueError, RecursionError:
         pass
     return None
 
@@ -124,7 +124,7 @@ class Tickets:
         try:
             _, claims = _unwrap(credential)
             secret = self._context.security.seals.open(SEAL_PURPOSE, str(claims.get("jti")))
-        except (Unauthenticated, UnsealError):
+        except Unauthenticated, UnsealError:
             return ""
         return api_keys.text_of(str(claims.get("sub")), str(claims.get("key")), secret)
 

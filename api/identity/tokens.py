@@ -19,7 +19,6 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 import jwt
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from api.errors import SERVICE_UNAVAILABLE, TOKEN_REVOKED, Unauthenticated, Unavailable
 from api.identity import node_keys
@@ -97,7 +96,7 @@ class TokenKeys:
         if own is None and not self.active and between_nodes:
             own = self.nodes.own
         if own is not None:
-            return jwt.encode(dict(claims), own.private, node_keys.ALGORITHM, headers={"kid": own.kid})
+            return jwt.encode(dict(claims), jwt.Key.load(own.private, node_keys.ALGORITHM), headers={"kid": own.kid})
         if not self.active:
             raise Unavailable(
                 SERVICE_UNAVAILABLE,
@@ -105,22 +104,23 @@ class TokenKeys:
                 retry="after_ms",
                 retry_after_ms=KEY_RETRY_MS,
             )
-        return jwt.encode(dict(claims), self.keys[self.active], ALGORITHM, headers={"kid": self.active})
+        key = jwt.Key.from_secret(self.keys[self.active], ALGORITHM)
+        return jwt.encode(dict(claims), key, headers={"kid": self.active})
 
     def knows(self, kid: str) -> bool:
         return kid in self.keys or self.nodes.public(kid) is not None
 
-    def verifier(self, token: str) -> tuple[str, bytes | Ed25519PublicKey, str]:
-        """Return the key id, the key and the algorithm with which to verify a token's signature.
+    def verifier(self, token: str) -> tuple[str, jwt.Key]:
+        """Return the id and the key with which to verify a token's signature.
 
         Raises Unauthenticated for an unknown key, or jwt.InvalidTokenError.
         """
         parts = token.split(".")
         kid = _key_id(f"{parts[0]}.." if len(parts) == 3 else token)
         if (shared := self.keys.get(kid)) is not None:
-            return kid, shared, ALGORITHM
+            return kid, jwt.Key.from_secret(shared, ALGORITHM)
         if (public := self.nodes.public(kid)) is not None:
-            return kid, public, node_keys.ALGORITHM
+            return kid, jwt.Key.load(public, node_keys.ALGORITHM)
         raise Unauthenticated("the token is signed with a key that this cluster does not have; log in again")
 
 
@@ -327,11 +327,11 @@ class Tokens:
         if len(token) > TOKEN_CHARACTERS_MAX:
             raise Unauthenticated(f"the token is longer than {TOKEN_CHARACTERS_MAX} characters")
         try:
-            kid, key, algorithm = self._keys.verifier(token)
+            kid, key = self._keys.verifier(token)
             claims: dict[str, Any] = jwt.decode(  # times are checked below, against the injected clock
                 token,
                 key,
-                algorithms=[algorithm],
+                algorithms=[key.algorithm_name],
                 audience=self._audience,
                 issuer=ISSUER,
                 options={"require": list(_CLAIMS), "verify_exp": False, "verify_nbf": False, "verify_iat": False},

@@ -7,18 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import trio
 
-T = TypeVar("T")
-R = TypeVar("R")
-
 CHUNK_SIZE: Final = 50  # objects rendered per event loop iteration: a millisecond or two
 
 
-def chunks(items: Iterable[T], size: int | None = None) -> Iterator[list[T]]:
+def chunks[T](items: Iterable[T], size: int | None = None) -> Iterator[list[T]]:
     """Split `items` lazily into lists of `size` items. Use a larger size if little work is done per item."""
     rest = iter(items)
     while chunk := list(islice(rest, size or CHUNK_SIZE)):
@@ -34,7 +31,7 @@ async def pause_after(chunk: list[Any]) -> None:
         await trio.lowlevel.checkpoint()
 
 
-async def render_in_chunks(items: Iterable[T], body: Callable[[T], R]) -> list[R]:
+async def render_in_chunks[T, R](items: Iterable[T], body: Callable[[T], R]) -> list[R]:
     """Convert every item of a list to its API form, letting other tasks run between chunks."""
     bodies: list[R] = []
     for chunk in chunks(items):
@@ -43,7 +40,9 @@ async def render_in_chunks(items: Iterable[T], body: Callable[[T], R]) -> list[R
     return bodies
 
 
-async def encode_in_chunks(items: Iterable[T], body: Callable[[T], Any], encode: Callable[[Any], bytes]) -> msgspec.Raw:
+async def encode_in_chunks[T](
+    items: Iterable[T], body: Callable[[T], Any], encode: Callable[[Any], bytes]
+) -> msgspec.Raw:
     """Convert the items to their API form and encode them as a JSON array, letting other tasks run between chunks."""
     array = bytearray(b"[")
     for chunk in chunks(items):

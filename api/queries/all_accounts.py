@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -23,8 +23,6 @@ from node.exchange.funds.ledger import Account
 from node.exchange.identity.users import User
 from node.exchange.machine import Machine
 from node.exchange.queries import Census
-
-T = TypeVar("T")
 
 BATCH_SIZE: Final = 250  # accounts or users per event loop iteration: a millisecond or two
 AT_RISK_LISTED_MAX: Final = 100  # the most at-risk accounts that a census lists
@@ -47,7 +45,7 @@ class AccountScanner:
         """Yield batches of users, oldest first."""
         return _batches(self._machine.users, "U")
 
-    async def scan(self, pieces: Iterable[list[T]], at: Callable[[list[T]], bool | None]) -> None:
+    async def scan[T](self, pieces: Iterable[list[T]], at: Callable[[list[T]], bool | None]) -> None:
         """Call the function `at` on each batch of accounts or users, and stop early if it returns True.
 
         Other tasks run between batches. Raises ApiError (429) if the caller's rate limit is exceeded.
@@ -59,7 +57,7 @@ class AccountScanner:
                 if at(piece):
                     break
 
-    async def page(
+    async def page[T](
         self,
         key: str,
         pieces: Iterable[list[T]],
@@ -130,7 +128,7 @@ class AccountScanner:
             return self._census
 
 
-def _batches(by_id: dict[str, T], prefix: str) -> Iterator[list[T]]:
+def _batches[T](by_id: dict[str, T], prefix: str) -> Iterator[list[T]]:
     batch, after = batch_after(by_id, prefix, 0, BATCH_SIZE)
     while batch:
         yield batch

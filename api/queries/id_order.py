@@ -6,12 +6,9 @@ Ids ascend in insertion order but have gaps: closed accounts leave the state, an
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def batch_after(by_id: dict[str, T], prefix: str, after: int, size: int) -> tuple[list[T], int]:
+def batch_after[T](by_id: dict[str, T], prefix: str, after: int, size: int) -> tuple[list[T], int]:
     """Return the next batch of up to `size` users or accounts whose id number is above `after`.
 
     Also return the value of `after` for the next call. The batch is empty only when no items remain.

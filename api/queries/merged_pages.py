@@ -7,19 +7,17 @@ from collections.abc import Callable, Iterator, Reversible, Sequence, Sized
 from heapq import merge
 from itertools import islice, repeat
 from operator import attrgetter
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from api.schemas.trading import INT64_MAX
 from node.exchange.execution.orders import Order
 from node.exchange.funds.ledger import Account
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 NUMBER: Final = attrgetter("order_id")
 WALKED_MAX: Final = 1_000  # rows to skip one by one; beyond this, a binary search is cheaper
 
 
-class Run(Sized, Reversible[T_co], Protocol[T_co]):
+class Run[T](Sized, Reversible[T], Protocol):
     """One account's orders or trades, sorted oldest first."""
 
 
@@ -39,7 +37,7 @@ class Finished:
         return (order for order in reversed(self._account.orders.values()) if not order.alive)
 
 
-def newest(runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size: int) -> list[tuple[int, T]]:
+def newest[T](runs: Sequence[Run[T]], key: Callable[[T], int], page: int, page_size: int) -> list[tuple[int, T]]:
     """Merge several accounts' sorted lists (`runs`), and return one page of (list index, item), newest first.
 
     On a tie the earlier list comes first. The cost depends on the page size and the number of lists, not on their
@@ -63,7 +61,7 @@ def is_deep(page: int, page_size: int) -> bool:
     return (page - 1) * page_size > WALKED_MAX
 
 
-def _cut(runs: Sequence[Run[T]], key: Callable[[T], int], skipped: int, wanted: int) -> tuple[list[list[T]], int]:
+def _cut[T](runs: Sequence[Run[T]], key: Callable[[T], int], skipped: int, wanted: int) -> tuple[list[list[T]], int]:
     """Trim each account's sorted list to the items that can be on the requested page of the merged list.
 
     `skipped` is the number of items on earlier pages. Return the trimmed lists, and how many of those items they still
@@ -85,7 +83,7 @@ def is_whole(start_ns: int, end_ns: int) -> bool:
     return start_ns <= 0 and end_ns == INT64_MAX
 
 
-def between(run: Run[T], time_ns: Callable[[T], int], start_ns: int, end_ns: int) -> Run[T]:
+def between[T](run: Run[T], time_ns: Callable[[T], int], start_ns: int, end_ns: int) -> Run[T]:
     """Return the items of a list, sorted by time, that are within a time range. Both ends are included."""
     if is_whole(start_ns, end_ns):
         return run

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from operator import attrgetter
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import trio
 
@@ -24,7 +24,6 @@ from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 from node.views.tape import Fill
 
-T = TypeVar("T")
 ROWS_PER_SLICE: Final = 2_000  # rows examined before yielding: a millisecond or two
 _INSERTED: Final = attrgetter("insert_ns")
 _INDEX: Final = attrgetter("log_index")
@@ -45,7 +44,7 @@ class PageRequest(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Listing(Generic[T]):
+class Listing[T]:
     """A paginated list of the orders or trades of one or more accounts, newest first."""
 
     name: str

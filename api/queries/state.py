@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from api.context import ApiContext
 from api.errors import Refused
@@ -26,13 +26,12 @@ from node.exchange.limits import idempotency
 from node.exchange.machine import Machine
 from node.exchange.queries import AccountFigures, PositionFigures, account_figures, position_figures
 
-T = TypeVar("T")
 Held = tuple[str, str, Instrument, PositionFigures]  # the arguments of `render.position_fields`
 
 GROUP_SIZE: Final = 500  # accounts and positions valued in one event loop iteration
 
 
-def paged(key: str, items: Collection[T], page: int, page_size: int, body: Any) -> dict[str, Any]:
+def paged[T](key: str, items: Collection[T], page: int, page_size: int, body: Any) -> dict[str, Any]:
     """Return one page of a list that has a stable order. The function `body` converts each item to its API form."""
     start = (page - 1) * page_size
     shown = [body(item) for item in islice(items, start, start + page_size)] if start < len(items) else []
@@ -212,7 +211,7 @@ def _rows_of_funds(accounts: Collection[Account]) -> int:
     return request_cost.ACCOUNT * len(accounts) + sum(len(account.positions) for account in accounts) // 5
 
 
-def _in_groups(accounts: list[Account], figures: Callable[[Account], list[T]]) -> Iterator[T]:
+def _in_groups[T](accounts: list[Account], figures: Callable[[Account], list[T]]) -> Iterator[T]:
     """Yield the items that the function `figures` returns for each account, computing a batch of accounts at a time.
 
     A batch is computed without a pause, so its items reflect the same state of the exchange.

@@ -229,7 +229,7 @@ def _table(title: str, columns: str, rows: list[list[Cell]]) -> list[str]:
     cells = [*header, *([_shown(one) for one in row] for row in (*rows, totals))]
     widths = [max(map(_width, column)) for column in zip(*cells, strict=True)]
     is_number = [not isinstance(one, str) or "." in one[-5:-3] for one in rows[0]]
-    lines = [f"|{'|'.join(map(_padded, row, widths, is_number))}|" for row in cells]
+    lines = [f"|{'|'.join(map(_padded, row, widths, is_number, strict=False))}|" for row in cells]
     rule = "-" * (sum(widths) + len(widths) + 1)
     cut = [f"仅列出前 {ROWS_MAX} 条。Only the first {ROWS_MAX} rows are listed and totalled."] if is_cut else []
     return [_centred(title, len(rule)), rule, *lines[:2], rule, *lines[2:-1], rule, lines[-1], rule, *cut, ""]

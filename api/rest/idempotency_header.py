@@ -132,7 +132,7 @@ def with_key(key: str, query: Any, body: Any) -> tuple[Any, Any]:
     """Return a request's parsed query and body, with a derived key wherever the client sent none."""
     keys = item_keys(key, body)
     if isinstance(body, Batch):
-        return query, replace(body, orders=list(map(_with_key, body.orders, keys)))
+        return query, replace(body, orders=list(map(_with_key, body.orders, keys, strict=False)))
     return _with_key(query, keys[0]), _with_key(body, keys[0])
 
 

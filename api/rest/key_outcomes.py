@@ -130,7 +130,7 @@ def _read_keys(context: ApiContext, route: Route, path: dict[str, str], request:
 def _read_keys_of_invalid(route: Route, request: HttpRequest) -> tuple[Any, list[str]]:
     try:
         body = msgspec.json.decode(request.body, type=_KeyFields)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         body = _KeyFields()
     field = key_field_of(route)
     if own_key := getattr(body, field) or request.arguments.get(field):

@@ -99,7 +99,7 @@ def _read_list(items: list[Any], shape: inspect.ListType, unknown: list[str]) ->
         converted.append(result)
         if choices and not (isinstance(result, dict) and any(fields.fit(result) for fields in choices)):
             break
-    if all(map(is_, converted, items)):
+    if all(map(is_, converted, items, strict=False)):
         return items
     return converted + items[len(converted) :]
 

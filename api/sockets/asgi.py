@@ -10,7 +10,7 @@ import trio
 from api.sockets import closing
 from api.sockets.closing import Close
 from api.sockets.connection import BINARY, RECEIVE_BYTES, BaseConnection, Payload, Read
-from api.sockets.encoding import EncodingT
+from api.sockets.encoding import Encoding
 from api.sockets.outbox import BaseOutbox, Data
 
 if TYPE_CHECKING:
@@ -93,14 +93,14 @@ class MessageOutbox(BaseOutbox):
         self._queue.popleft()
 
 
-class AsgiConnection(BaseConnection[EncodingT]):
+class AsgiConnection[E: Encoding](BaseConnection[E]):
     """A connection on an accepted Quart websocket. Run `read_ahead` in a task for as long as the session lasts."""
 
     def __init__(
         self,
         websocket: Websocket,
         address: str,
-        codec: EncodingT,
+        codec: E,
         *,
         turn: Callable[[], Awaitable[None]],
         outbox_bytes_max: int,

@@ -9,14 +9,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from math import inf
-from typing import Final, Generic, Protocol
+from typing import Final, Protocol
 
 import trio
 from websockets.frames import Opcode
 
 from api.http.tls import ClientStream
 from api.sockets.closing import SILENT, Close
-from api.sockets.encoding import EncodingT
+from api.sockets.encoding import Encoding
 from api.sockets.outbox import OUTBOX_BYTES_MAX, BaseOutbox
 
 RECEIVE_BYTES: Final = 16_384  # each read allocates this much, and from 128 KiB that costs a system call
@@ -54,10 +54,10 @@ class InlineHandler(Protocol):
         ...
 
 
-class BaseConnection(ABC, Generic[EncodingT]):
+class BaseConnection[E: Encoding](ABC):
     """An open WebSocket. One task calls `receive`, and any task may send. Call `outbox.start` first."""
 
-    def __init__(self, address: str, codec: EncodingT, outbox: BaseOutbox, turn: Callable[[], Awaitable[None]]) -> None:
+    def __init__(self, address: str, codec: E, outbox: BaseOutbox, turn: Callable[[], Awaitable[None]]) -> None:
         """Create a connection. `turn` waits until the event loop has time to read more input (`ReplicaPort.turn`)."""
         self.address = address  # the client's address
         self.codec = codec

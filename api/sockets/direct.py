@@ -27,7 +27,7 @@ from api.schemas.encoding import encode
 from api.sockets import closing
 from api.sockets.closing import Close
 from api.sockets.connection import BINARY, CONT, DATA, FRAGMENTS_MAX, RECEIVE_BYTES, BaseConnection, Payload, Read
-from api.sockets.encoding import EncodingT
+from api.sockets.encoding import Encoding
 from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
 from consensus.network.handshake import WOULD_BLOCK
 from consensus.network.system import read_socket
@@ -43,7 +43,7 @@ _logger = logging.getLogger("qaexchange.api.ws.protocol")
 _logger.setLevel(logging.WARNING)  # the library logs every open and close at INFO
 
 
-class DirectConnection(BaseConnection[EncodingT]):
+class DirectConnection[E: Encoding](BaseConnection[E]):
     """A WebSocket connection directly on a trio stream, without ASGI. Call `read_request` and `accept` first, and
     `forget` last.
     """
@@ -56,7 +56,7 @@ class DirectConnection(BaseConnection[EncodingT]):
         address: str,
         *,
         frame_bytes_max: int,
-        encodings: Mapping[str | None, EncodingT],
+        encodings: Mapping[str | None, E],
         turn: Callable[[], Awaitable[None]],
         turn_at_once: Callable[[], bool],
         outbox_bytes_max: int = OUTBOX_BYTES_MAX,
@@ -143,7 +143,7 @@ class DirectConnection(BaseConnection[EncodingT]):
             data = b""
             try:
                 data = await (self._receive_some() if read is None else self._receive_by(read))
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
             if self.closing:
                 break
@@ -210,7 +210,7 @@ class DirectConnection(BaseConnection[EncodingT]):
         fd = self._plain_fd
         try:
             data = receive_at_once(self._stream, most) if fd is None else read_socket(fd, most)
-        except (OSError, trio.BrokenResourceError):
+        except OSError, trio.BrokenResourceError:
             return False  # the reading task will hit the same condition, or the end of the stream, and handle it
         if len(data) == _PONG_BYTES and data.startswith(_PONG_HEAD) and self._reader.between_messages:
             self.heard_at = self._now()
@@ -316,7 +316,7 @@ class DirectConnection(BaseConnection[EncodingT]):
                 await self._stream.send_eof()
                 while await self._stream.receive_some(RECEIVE_BYTES):
                     pass
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
 
     def _stop_reading(self) -> None:

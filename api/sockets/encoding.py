@@ -6,7 +6,7 @@ This module is compiled (`node.host.native`).
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from mypy_extensions import mypyc_attr
 from websockets.frames import Opcode
@@ -43,9 +43,6 @@ def payload_of(frame: bytes) -> bytes:
     return frame[{126: 4, 127: 10}.get(frame[1], 2) :]
 
 
-EncodingT = TypeVar("EncodingT", bound=Encoding)
-
-
 class Broadcast:
     """Messages that are sent to many clients. They are encoded only once per wire format."""
 
@@ -76,10 +73,7 @@ class Broadcast:
         return array
 
 
-ValueT = TypeVar("ValueT")
-
-
-class Update(Generic[ValueT]):
+class Update[ValueT]:
     """A market or account update to be pushed. Each protocol converts it to its own messages once, however many clients
     receive it.
     """

@@ -102,7 +102,7 @@ async def serve_socket(
             await protocol.serve(services, connection, caller, misdirected)
         else:
             await connection.finish()
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         pass
     finally:
         connection.forget()

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 from api.services import Services
 from api.sockets.connection import BaseConnection
-from api.sockets.encoding import EncodingT
+from api.sockets.encoding import Encoding
 from api.sockets.outbox import OUTBOX_BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)
-class SocketProtocol(Generic[EncodingT]):
+class SocketProtocol[E: Encoding]:
     """The encodings and session handler of one WebSocket path.
 
     `serve` runs a session until the socket closes. Its last two arguments are the caller authenticated by the
@@ -23,8 +23,8 @@ class SocketProtocol(Generic[EncodingT]):
     backend query. With `proxied`, a follower tunnels connections to the leader instead of redirecting the client.
     """
 
-    encodings: Mapping[str | None, EncodingT]  # by subprotocol; None is the default
-    serve: Callable[[Services, BaseConnection[EncodingT], Any, bool], Awaitable[None]]
+    encodings: Mapping[str | None, E]  # by subprotocol; None is the default
+    serve: Callable[[Services, BaseConnection[E], Any, bool], Awaitable[None]]
     authenticate: Callable[[str, str], Any] | None = None  # takes (header, address); None uses `Identify`
     proxied: bool = False
     runs_in_workers: bool = False

@@ -10,7 +10,7 @@ from __future__ import annotations
 import select
 import socket
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import trio
 
@@ -21,8 +21,6 @@ QUEUE_BYTES_MAX: Final = 1_048_576  # above this, clients are not read
 UNSENT_BYTES_MAX: Final = 256 * 1_048_576  # above this, the other side counts as hung
 HEAD_BYTES: Final = 4
 
-T = TypeVar("T")
-
 
 class LinkClosed(Exception):
     """Raised when the connection between a node and its API worker has ended, because the other process has exited or
@@ -30,7 +28,7 @@ class LinkClosed(Exception):
     """
 
 
-class Link(Generic[T]):
+class Link[T]:
     """A channel between a node and an API worker that sends messages in batches. `run` writes them, and the owner calls
     `receive` when the socket is readable.
     """

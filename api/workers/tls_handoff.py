@@ -64,7 +64,7 @@ async def admit(
                     await follow(control)
                 elif marker == OTHER:
                     await serve(control, address)
-        except (trio.BrokenResourceError, trio.TooSlowError):
+        except trio.BrokenResourceError, trio.TooSlowError:
             pass  # the client disconnected or does not speak TLS
 
 

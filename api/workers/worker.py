@@ -6,6 +6,8 @@ import logging
 import os
 import socket
 import time
+from collections.abc import Generator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final, cast
 
@@ -45,6 +47,19 @@ from api.ws.endpoint import protocols
 LEADS_S: Final = 1.0  # how long a handed-over client waits for the node's status to reach its term
 
 log = logging.getLogger(__name__)
+
+
+@contextmanager
+def _piped(data: bytes) -> Generator[str]:
+    """Yield the path of a pipe that holds `data`, up to 64 KiB. Some builds of Python lack `os.memfd_create`."""
+    reader, writer = os.pipe()
+    try:
+        with os.fdopen(writer, "wb") as file:
+            os.set_blocking(writer, False)  # more data raises an error instead of waiting forever
+            file.write(data)
+        yield f"/proc/self/fd/{reader}"
+    finally:
+        os.close(reader)
 
 
 class _Untraced(TracerPort):
@@ -159,13 +174,10 @@ class Worker:
         self._replica.take(status)
 
     def _install_certificate(self, shown: Certificate) -> None:
-        """Install a new TLS certificate. The ssl module can load only files, so an in-memory file (memfd) is used to
-        keep the private key off the disk.
-        """
+        """Install a new TLS certificate. The ssl module loads only files, so pipes keep the key off the disk."""
         context = server_context()
-        with os.fdopen(os.memfd_create("certificate"), "wb", buffering=0) as file:
-            file.write(shown.certificate + b"\n" + shown.key)
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
+        with _piped(shown.certificate) as certificate, _piped(shown.key) as key:
+            context.load_cert_chain(certificate, key, password="")
         if self._handshakes is None:
             self._handshakes = Handshakes(context)
         self._handshakes.context = context
@@ -194,7 +206,7 @@ class Worker:
                 await self._serve_socket(client.path, stream, control, client.address, client.first)
             else:
                 await self._secure(stream, control, client.address)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         except Exception:
             log.exception("unexpected error in an API worker while serving a client connection")
@@ -247,6 +259,6 @@ async def _cancel_on_close(control: trio.SocketStream, connection: trio.CancelSc
     """Wait until the node closes a connection's control socket, then cancel that connection."""
     try:
         await control.receive_some(1)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+    except trio.BrokenResourceError, trio.ClosedResourceError:
         pass
     connection.cancel()

@@ -75,7 +75,7 @@ def _json_reader(kind: Any) -> Callable[[Payload], Any]:
     def read(payload: Payload) -> Any:
         try:
             return decode(payload)
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             return read_with_errors(payload)
 
     return read

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import islice, takewhile
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import trio
 
@@ -60,7 +60,6 @@ _ORDERS_AND_ROWS: Final = ORDERS.union(PACKED_REQUESTS)
 _CANCELS_AND_ROWS: Final = frozenset((*CANCELS, CancelRow, CancelRecord))
 _HISTORY_QUERIES: Final = frozenset((QueryOrder, QueryOrders, QueryTrades))
 
-R = TypeVar("R", bound=ms.Reply)
 
 # Executes a subscription request and returns the reply. It appends follow-up messages to the list.
 Subscribe = Callable[[rq.Subscribe | rq.Unsubscribe, list[Broadcast]], ms.SubscribeResponse]
@@ -502,7 +501,7 @@ def _fill(places: Iterable[Slots], replies: Sequence[ms.Reply]) -> None:
     assert taken == len(replies)
 
 
-def failed(kind: type[R], message_id: MessageId, error: ApiError) -> R:
+def failed[R: ms.Reply](kind: type[R], message_id: MessageId, error: ApiError) -> R:
     body = for_socket(error.body) if issubclass(kind, ms.OrderResponse) else error.body
     return kind(id=message_id, success=False, error=body)
 

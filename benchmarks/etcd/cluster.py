@@ -147,7 +147,7 @@ async def leader(nodes: EtcdProcesses) -> str | None:
         try:
             with trio.fail_after(1.0):
                 status = await connection.post("maintenance/status", {})
-        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except OSError, trio.BrokenResourceError, trio.TooSlowError:
             continue
         finally:
             await connection.close()
@@ -164,7 +164,7 @@ async def caught_up(nodes: EtcdProcesses, name: str) -> None:
             with trio.fail_after(2):  # a read during an election can be lost
                 await connection.post("kv/range", {"key": put(0)["key"], "count_only": True})
             return
-        except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+        except OSError, trio.BrokenResourceError, trio.TooSlowError:
             await trio.sleep(0.05)
         finally:
             await connection.close()

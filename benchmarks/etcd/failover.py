@@ -40,7 +40,7 @@ class _Writers:
                         await connection.post("kv/put", put(next(self._keys)))
                     self.acknowledged.append((asked, trio.current_time()))
                     await trio.sleep(PAUSE_S)
-            except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+            except OSError, trio.BrokenResourceError, trio.TooSlowError:
                 self.failed += 1
                 await trio.sleep(PAUSE_S)
             finally:

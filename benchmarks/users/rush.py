@@ -26,7 +26,7 @@ _UPGRADE: Final = (
 )
 _SUBSCRIBE: Final = {"type": "subscribe", "channels": ["orderbook"], "instruments": [INSTRUMENT]}
 
-Steps = Generator[tuple[socket.socket, int], None, None]  # yields a socket, and the event to wait for
+Steps = Generator[tuple[socket.socket, int]]  # yields a socket, and the event to wait for
 
 
 def _ask(sock: socket.socket, request: bytes, expected: bytes) -> Steps:

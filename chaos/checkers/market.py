@@ -124,7 +124,7 @@ class Market(Checker):
             }
             for trade in executed
         ]
-        if len(expected) != len(message["trades"]) or any(map(mismatches, message["trades"], expected)):
+        if len(expected) != len(message["trades"]) or any(map(mismatches, message["trades"], expected, strict=False)):
             self.report(
                 f"{client} received {len(message['trades'])} trades at log index {index} that differ from the log", line
             )

@@ -13,7 +13,7 @@ from itertools import islice, pairwise
 from pathlib import Path
 from signal import SIGINT, SIGKILL
 from statistics import median
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -40,8 +40,6 @@ UNUSUAL: Final = 10
 USUAL_ORDERS_MIN: Final = 5  # this many unequal pairs show that a program does not repeat its orders
 LAST_FILLS_S: Final = 2.0  # a program that exits by itself need not know the fills of its last moments
 STOPPED_STATUSES: Final = (0, -SIGINT, 128 + SIGINT, -SIGKILL)
-
-Order = TypeVar("Order", Sent, Logged)
 
 
 class Finding(msgspec.Struct, frozen=True):
@@ -463,12 +461,14 @@ class _Inquiry:
             yield f"after SIGINT, the program exited with status {end.status}; see its output"
 
 
-def _since(orders: Sequence[Order], at_s: float) -> Iterator[Order]:
+def _since[Order: (Sent, Logged)](orders: Sequence[Order], at_s: float) -> Iterator[Order]:
     first = bisect_left(orders, at_s, key=lambda one: one.at_s)
     return (orders[place] for place in range(first, len(orders)))
 
 
-def _repeats(firsts: Sequence[Order], later: Iterable[Order]) -> Iterator[tuple[Order, Order | None]]:
+def _repeats[Order: (Sent, Logged)](
+    firsts: Sequence[Order], later: Iterable[Order]
+) -> Iterator[tuple[Order, Order | None]]:
     """Pair each order with its repeat: one with equal terms among as many next orders in its instrument."""
     wanted = Counter(one.instrument for one in firsts)
     following: dict[object, list[Order]] = {}

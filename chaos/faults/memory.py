@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import signal
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+import psutil
 import trio
 
 from chaos.faults import NotInjected, OnOneNode
@@ -71,17 +71,12 @@ def _kill_a_child(node: int) -> int | None:
     if victim == node:
         return None
     try:
-        descriptor = os.pidfd_open(victim)
-    except ProcessLookupError:
-        return None
-    try:
-        if victim not in _children(node):  # the pid was reused
+        process = psutil.Process(victim)
+        if process.ppid() != node:  # the pid was reused
             return None
-        signal.pidfd_send_signal(descriptor, signal.SIGKILL)
-    except ProcessLookupError:
+        process.kill()
+    except psutil.NoSuchProcess:
         return None
-    finally:
-        os.close(descriptor)
     return victim
 
 
@@ -98,7 +93,7 @@ def _held(pid: int) -> int:
     for one in (pid, *_children(pid)):
         try:
             total += int(Path(f"/proc/{one}/statm").read_text("ascii").split()[1]) * _PAGE
-        except (OSError, IndexError):
+        except OSError, IndexError:
             continue
     return total
 

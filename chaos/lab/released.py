@@ -69,9 +69,7 @@ def unpack(version: str, into: Path) -> Path:
 def extract(version: str, paths: Sequence[str], into: Path) -> None:
     """Extract files and folders of a release or git revision. Raises NoRelease."""
     with tarfile.open(fileobj=io.BytesIO(_git("archive", _commit(version), *paths))) as archive:
-        if hasattr(tarfile, "data_filter"):
-            archive.extraction_filter = tarfile.data_filter  # available from Python 3.11.4; the files are trusted
-        archive.extractall(into)  # noqa: S202
+        archive.extractall(into, filter="data")
 
 
 def config_text(version: str) -> str:

@@ -204,7 +204,7 @@ class TcpProxy:
                     for arrived_at in arrivals:
                         way.note(arrived_at, trio.current_time())
                 await target.send_eof()
-        except* (trio.BrokenResourceError, trio.ClosedResourceError):
+        except* trio.BrokenResourceError, trio.ClosedResourceError:
             nursery.cancel_scope.cancel()  # one side closed, so end the connection
 
 

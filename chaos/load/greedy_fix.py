@@ -59,7 +59,7 @@ def use_fix(
         while True:
             try:
                 await _session(address, token, name, instrument_id, got)
-            except* (OSError, trio.BrokenResourceError):
+            except* OSError, trio.BrokenResourceError:
                 pass
             await trio.sleep(PAUSE_S)
 

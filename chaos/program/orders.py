@@ -90,7 +90,7 @@ class HttpReader:
         body, self._body = self._body, bytearray()
         try:
             found = msgspec.json.decode(body) if is_json else msgspec.msgpack.decode(body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return []
         return [one for one in (found if isinstance(found, list) else [found]) if isinstance(one, dict)]
 

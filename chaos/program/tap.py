@@ -118,7 +118,7 @@ class Tap:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(self._carry_replies, connection, far, caller)
                     await self._carry_requests(connection, new_reader(), leads, caller, far)
-        except* (OSError, trio.BrokenResourceError, trio.ClosedResourceError):
+        except* OSError, trio.BrokenResourceError, trio.ClosedResourceError:
             connection.scope.cancel()
         finally:
             connection.is_closed = True

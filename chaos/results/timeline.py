@@ -280,7 +280,7 @@ def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> N
     holds the times of the acknowledgements, sorted. Only the time until `load_end_s` counts.
     """
     under_load = array("d", (min(at_s, load_end_s) for at_s in answered))
-    gaps = array("d", map(operator.sub, under_load[1:], under_load))
+    gaps = array("d", map(operator.sub, under_load[1:], under_load, strict=False))
     made.silence_s = max(gaps, default=0.0)
     for span, following in zip_longest(made.blows, made.blows[1:]):
         if span.leader and not span.failure and not _is_cut_short(span, following, answered):

@@ -111,7 +111,7 @@ async def _compare(
 async def _until_failure(client_task: Callable[..., Awaitable[None]], *arguments: object) -> None:
     try:
         await client_task(*arguments)
-    except* (ClientError, Unserved):  # the checker reports the skipped steps
+    except* ClientError, Unserved:  # the checker reports the skipped steps
         pass
 
 

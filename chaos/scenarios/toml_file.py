@@ -7,14 +7,12 @@ from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.host.errors import ConfigError
 from node.host.runtime.text_files import text_of
 
 BYTES_MAX: Final = 16_384
-
-T = TypeVar("T")
 
 
 class Wrong(Exception):
@@ -25,7 +23,7 @@ class Wrong(Exception):
         self.place = place
 
 
-def read(path: Path, interpret: Callable[[str, Mapping[str, Any]], T], example: str) -> T:
+def read[T](path: Path, interpret: Callable[[str, Mapping[str, Any]], T], example: str) -> T:
     """Pass a file's text and tables to `interpret`, which may raise Wrong. Raises ConfigError."""
     try:
         with path.open("rb") as file:

@@ -178,15 +178,15 @@ class Workload:
     async def run(self) -> None:
         """Trade until every trader has finished its operations, or until cancelled if there is no limit."""
         async with trio.open_nursery() as streams:
-            for client in self._clients:
-                if isinstance(client.driver, ClientSocket | PlainSocket | DiffSocket | FixSocket):
-                    await streams.start(client.driver.run)
+            for trader in self._clients:
+                if isinstance(trader.driver, ClientSocket | PlainSocket | DiffSocket | FixSocket):
+                    await streams.start(trader.driver.run)
             if self._size.batch == 1 and self._size.probes:
                 for url in self._urls:
                     streams.start_soon(self._probe, url)
             async with trio.open_nursery() as nursery:
-                for client in self._clients:
-                    nursery.start_soon(self._trade, client)
+                for trader in self._clients:
+                    nursery.start_soon(self._trade, trader)
             streams.cancel_scope.cancel()
 
     def first_trader(self) -> tuple[TrioClient, str]:

@@ -111,7 +111,7 @@ class Initiator:
                 with trio.move_on_after(SILENCE_S) as self._connection:
                     try:
                         await self._converse(host, port)
-                    except* (OSError, trio.BrokenResourceError):
+                    except* OSError, trio.BrokenResourceError:
                         pass
                 self.logged_on = False
                 await trio.sleep(RETRY_S)

@@ -54,7 +54,7 @@ class ReconnectingSocket:
                                 nursery.cancel_scope.cancel()
                         if leader in self._urls:
                             following = leader
-                except* (OSError, trio_websocket.ConnectionClosed, trio_websocket.HandshakeError, trio.TooSlowError):
+                except* OSError, trio_websocket.ConnectionClosed, trio_websocket.HandshakeError, trio.TooSlowError:
                     pass
                 finally:
                     self._left()

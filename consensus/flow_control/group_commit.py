@@ -20,14 +20,14 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from itertools import accumulate, repeat
 from operator import attrgetter
-from typing import Any, TypeAlias
+from typing import Any
 
 from consensus.config import ReplicaConfig
 from consensus.errors import CommandTooLarge, ConsensusError, OutcomeUnknown, Overloaded
 from consensus.monitoring.latency import WAITS_S, Histogram, Latency
 from consensus.ports import EntryCallback, EntryReceipt, Receipt
 
-Outcome: TypeAlias = list[Receipt] | ConsensusError
+type Outcome = list[Receipt] | ConsensusError
 Done = Callable[[Outcome], None]
 RETRY_AFTER_MS = 50
 _deadline_of = attrgetter("deadline")

@@ -300,7 +300,7 @@ class Links:
                 nursery.start_soon(link.close_when_silent)
                 await _until_closed(sock)
                 nursery.cancel_scope.cancel()
-        except* (OSError, trio.ClosedResourceError):
+        except* OSError, trio.ClosedResourceError:
             pass  # closed locally by `_Outgoing.close`
         finally:
             # a replacement node of the same name may be linked already
@@ -360,7 +360,7 @@ class Links:
             self.refusals.note(
                 explain_member(error, self._hello_s), "dropping the link from", peer.member.name, peer.member.name
             )
-        except (OSError, trio.ClosedResourceError):
+        except OSError, trio.ClosedResourceError:
             pass
         finally:
             # A newer link from the same peer may have replaced this one and closed its socket.
@@ -457,7 +457,7 @@ class Links:
                         break
             except WOULD_BLOCK as error:
                 blocked = error.with_traceback(None)
-            except (MalformedFrame, OSError):
+            except MalformedFrame, OSError:
                 self.on_reading(False)
                 raise
             if total:
@@ -511,7 +511,7 @@ class _Outgoing:
         try:
             while sent < len(data):  # TLS sends one record per call, even if the kernel has room for more
                 sent += self._socket.send(memoryview(data)[sent:] if sent else data)
-        except (BlockingIOError, ssl.SSLWantWriteError):
+        except BlockingIOError, ssl.SSLWantWriteError:
             pass  # `write_rest` retries with the same bytes, as TLS requires
         except OSError:
             self.close()

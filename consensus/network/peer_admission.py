@@ -14,7 +14,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from consensus.members.membership import TEXT_BYTES_MAX, Membership, is_disk, mark, short, validate_member
 from consensus.network import protocols
@@ -27,8 +27,6 @@ _WHYS: Final[tuple[Why, ...]] = ("stranger", "removed", "disk", "other")
 TEXT_MAX: Final = 2048  # bytes of an encoded `PeerInfo` or `PeerRejection`
 _REASON_MAX: Final = 1024
 _VERSION_MAX: Final = 1 << 62
-
-T = TypeVar("T", "PeerInfo", "PeerRejection", Member)
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +195,7 @@ def decode_rejection(data: bytes, protocol: int = protocols.OLDEST) -> PeerRejec
     return refusal
 
 
-def _build(kind: type[T], reported: Mapping[str, Any], protocol: int) -> T:
+def _build[T: ("PeerInfo", "PeerRejection", Member)](kind: type[T], reported: Mapping[str, Any], protocol: int) -> T:
     return kind(**(known_fields(kind, reported) if protocol >= protocols.EXTENSIBLE else reported))
 
 

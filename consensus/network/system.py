@@ -98,6 +98,6 @@ def is_acknowledged(sock: Any) -> bool:
         try:
             state = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0]
             unacknowledged = fcntl.ioctl(sock.fileno(), termios.TIOCOUTQ, bytes(4))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return state in (_ESTABLISHED, _CLOSE_WAIT) and not any(unacknowledged)

@@ -379,11 +379,13 @@ class BarEngine(BacktestHost):
                 if counted_fills != len(self.fills):  # between two fills, the balance is linear in the prices
                     counted_fills = len(self.fills)
                     slopes = [feed.watch.position * feed.instrument.tick_value for feed in feeds]
-                    base = account.balance() - sum(map(mul, slopes, [feed.instrument.last_ticks for feed in feeds]))
+                    base = account.balance() - sum(
+                        map(mul, slopes, [feed.instrument.last_ticks for feed in feeds], strict=False)
+                    )
                     margin = account.margin
                 if must_close:
                     continue
-            balance = sum(map(mul, slopes, closes), base)
+            balance = sum(map(mul, slopes, closes, strict=False), base)
             if balance <= margin:
                 self._close(ends_ns - EDGE_NS, steps.open(step))
                 waits = account.liquidating

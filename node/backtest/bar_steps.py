@@ -26,7 +26,9 @@ class Steps:
             distinct = set().union(*(zip(*own, strict=True) for own in times.values()))
             longest = list(zip(*sorted(distinct), strict=True))
         self.opens, self.ends, self.starts = longest
-        self.are_in_step = all(map(le, self.ends, self.opens[1:])) and all(map(lt, self.starts, self.starts[1:]))
+        self.are_in_step = all(map(le, self.ends, self.opens[1:], strict=False)) and all(
+            map(lt, self.starts, self.starts[1:], strict=False)
+        )
         # For each feed, how many of its rows have opened before each step, and after the last one.
         self._counts: dict[BarFeed, Sequence[int]] = {}
         for feed, (opens, _, _) in times.items():
@@ -55,7 +57,7 @@ class Steps:
         if len(feed.rows) == len(self.opens):
             return bars
         counts = self._counts[feed]
-        return (next(bars) if has_bar else None for has_bar in map(lt, counts, counts[1:]))
+        return (next(bars) if has_bar else None for has_bar in map(lt, counts, counts[1:], strict=False))
 
     def open(self, step: int) -> list[BarFeed]:
         """Put the feeds where they are at a step's open. Return those that have a bar in it."""

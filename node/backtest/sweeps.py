@@ -43,7 +43,7 @@ FLAGS: Final = ("rejections", "liquidations", "error")  # the columns after the 
 _SERIES: Final = "_series_warnings"  # a key of a run's row that is no column
 
 Row = dict[str, Any]
-Runs = Generator[tuple[int, Row], None, None]  # with the place of each combination
+Runs = Generator[tuple[int, Row]]  # with the place of each combination
 
 
 class SeriesWarning(UserWarning):
@@ -229,7 +229,7 @@ def run_one(
             redirect_stdout(nowhere) if quiet else nullcontext(),
         ):
             result = setup.run(loading.load(source, text) if text else fresh(source), values, market)
-    except (OperatorError, StrategyError):
+    except OperatorError, StrategyError:
         raise
     except Exception as error:
         message = "".join(traceback.format_exception_only(error)).strip().replace("\n", "; ")

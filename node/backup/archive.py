@@ -310,7 +310,7 @@ def _check_format(path: Path, beginning: bytes) -> None:
     try:
         head = tarfile.TarInfo.frombuf(beginning[:_BLOCK], "utf-8", "strict")
         found = msgspec.json.decode(beginning[_BLOCK : _BLOCK + head.size], type=FormatFile)
-    except (tarfile.HeaderError, msgspec.MsgspecError, UnicodeDecodeError):
+    except tarfile.HeaderError, msgspec.MsgspecError, UnicodeDecodeError:
         if not beginning.startswith(FORMAT_FILE.encode()):
             raise BackupError(f"{path}: not a qaexchange backup: it does not begin with {FORMAT_FILE}") from None
         return

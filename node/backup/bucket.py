@@ -135,7 +135,7 @@ class Bucket:
             yield current[1]
         except exceptions.ClientError as error:
             raise self._refused(error.response, keys) from None
-        except (ResponseParserError, exceptions.PaginationError):
+        except ResponseParserError, exceptions.PaginationError:
             raise self.malformed("it is a web page, or invalid XML") from None
         except (exceptions.BotoCoreError, HTTPError, ValueError) as error:
             raise self._failed(error, keys) from None

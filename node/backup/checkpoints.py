@@ -31,7 +31,7 @@ def of_backup(store: Store, backup: StoredBackup) -> Checkpoint:
         marker = b"".join(store.read(marker_of(backup.name)))
     try:
         return msgspec.json.decode(marker, type=Checkpoint)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return Checkpoint(backup.entry)
 
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 import trio
 
@@ -43,7 +43,6 @@ PIECE_BYTES: Final = 128 * 1024  # read from the log per event loop iteration
 SEGMENT_BYTES: Final = 16 * 1024 * 1024  # in memory while it is uploaded
 DELETES_MAX: Final = 200  # per poll, so that pruning does not delay shipping
 DAY_NS: Final = 86_400 * 10**9
-_Result = TypeVar("_Result")
 
 
 class Log(Protocol):
@@ -291,7 +290,7 @@ async def _read(held: PinnedLog, first: int, last: int) -> list[list[LogEntryRec
     return pieces
 
 
-async def _in_thread(call: Callable[..., _Result], *arguments: Any) -> _Result:
+async def _in_thread[Result](call: Callable[..., Result], *arguments: Any) -> Result:
     """Run a blocking call to the backup store in a thread. The thread is abandoned on cancellation, so that shutdown
     does not wait for it.
     """

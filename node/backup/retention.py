@@ -38,6 +38,6 @@ def may_have_lost_rows(store: Store, backup: StoredBackup, gaps: str) -> bool:
         return True
     try:
         marker = msgspec.json.decode(b"".join(store.read(marker_of(backup.name))), type=Marker)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return True
     return marker.gaps != gaps

@@ -24,7 +24,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from itertools import takewhile
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 import trio
@@ -73,7 +73,6 @@ SECOND_NS: Final = 10**9  # the precision of the time in a backup's name
 MINUTE_NS: Final = 60 * SECOND_NS
 INELIGIBLE: Final = "a backup is due, but this node is not a caught-up member of a cluster with a leader"
 _FAILURES: Final = (BackupError, BackupFailed, SecretsError, StorageError, ConsensusError)
-_Result = TypeVar("_Result")
 
 
 class BackupScheduler:
@@ -435,7 +434,7 @@ def _has_problem(one: MemberRules) -> bool:
     return one.backups is not None and one.backups.problem is not None
 
 
-async def _in_thread(call: Callable[..., _Result], *arguments: Any) -> _Result:
+async def _in_thread[Result](call: Callable[..., Result], *arguments: Any) -> Result:
     """Run a blocking call to the backup store in a thread. The thread is abandoned on cancellation, so that shutdown
     does not wait for it.
     """

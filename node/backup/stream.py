@@ -101,7 +101,7 @@ class Backups:
                 async with aclosing(self._stream(stack, record)) as chunks:
                     yield chunks
 
-    async def _stream(self, stack: ExitStack, record: bool) -> AsyncGenerator[bytes, None]:
+    async def _stream(self, stack: ExitStack, record: bool) -> AsyncGenerator[bytes]:
         deadline, began_ns = trio.current_time() + SECONDS_MAX, self._now_ns()
         packer = Packer()
         # Open the parts first, so that none is ahead of the log and the log holds whatever they lack.

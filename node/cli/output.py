@@ -75,7 +75,7 @@ def table(items: Sequence[Any], columns: Sequence[str]) -> Columns:
     spare = {at: column.count("?") for at, column in enumerate(columns) if "?" in column}
     values = [[] if isinstance(item, ClientError) else [getattr(item, name) for name in names] for item in items]
     rows = [
-        [_failure(item)] if isinstance(item, ClientError) else list(map(format_value, names, row))
+        [_failure(item)] if isinstance(item, ClientError) else list(map(format_value, names, row, strict=False))
         for item, row in zip(items, values, strict=True)
     ]
     right = [at for at, name in enumerate(names) if any(row and _counts(name, row[at]) for row in values)]

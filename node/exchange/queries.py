@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from node.exchange.codec import decode_events
 from node.exchange.events import AccountSettled, ExpiryClosed
@@ -19,7 +19,6 @@ from node.exchange.markets.market_account import profit_units
 from node.exchange.state import State
 from node.exchange.types import RiskLevel, half_even
 
-T = TypeVar("T")
 HIGH: Final = int(RiskLevel.HIGH)
 RATIO_PARTS: Final = 10**9
 _nearness: Final = itemgetter(0, 1)
@@ -160,7 +159,7 @@ def lot_values(side: PositionSide) -> LotValues:
     )  # fmt: skip
 
 
-def all_of_order(order: Order, make: Callable[..., T]) -> T:
+def all_of_order[T](order: Order, make: Callable[..., T]) -> T:
     """Pass all public fields of an order to the function `make`, and return its result.
 
     This runs for every order that a log entry changes. It is in this compiled module because uncompiled code takes

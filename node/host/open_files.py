@@ -37,7 +37,7 @@ def raise_to(files: int) -> None:
             return
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
-        except (ValueError, OSError):
+        except ValueError, OSError:
             if sys.platform != "darwin" or wanted <= MACOS_FILES_MAX:
                 raise
             raise_to(MACOS_FILES_MAX)

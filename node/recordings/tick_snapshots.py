@@ -40,6 +40,7 @@ class Ticks(NamedTuple):
                 *(rows[name].to_list() for name in ("open_interest", "auction", "last", "high", "low")),
                 volumes,
                 [turnover or 0 for turnover in turnovers],
+                strict=False,
             )
         )
         self._add_trades(snapshots, turnovers, rows["open"])
@@ -76,7 +77,7 @@ def _side(rows: pl.DataFrame, side: str, depth: int) -> list[list[Level]]:
     names = [(f"{side}{n}", f"{side}_volume{n}") for n in range(1, min(depth, LEVELS_MAX) + 1)]
     columns = [(rows[price].to_list(), rows[size].to_list()) for price, size in names if size in rows.columns]
     if len(columns) == 1:  # equal books share one list, which is much faster
-        return list(map(cache(lambda price, size: [(price, size)] if price else []), *columns[0]))
+        return list(map(cache(lambda price, size: [(price, size)] if price else []), *columns[0], strict=False))
     sign = 1 if side == "ask" else -1
     books = []
     for levels in zip(*(zip(*column, strict=True) for column in columns), strict=True):

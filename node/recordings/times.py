@@ -296,7 +296,7 @@ class Times:
         except AmbiguousDate:
             ambiguous = "cannot tell whether the day or the month comes first; give --date-format %d/%m/%Y or %m/%d/%Y"
             raise ValueError(ambiguous) from None
-        except (ValueError, re.error):
+        except ValueError, re.error:
             raise ValueError(expected) from None
         if found.year not in YEARS:
             raise ValueError(f"expected a year from {YEARS[0]} to {YEARS[-1]}")
@@ -338,5 +338,5 @@ def _zone(name: str) -> tuple[int, str]:
         return (-1 if match[1] == "-" else 1) * minutes * 60 * SECOND_NS, ""
     try:
         return 0, ZoneInfo(name).key
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise RecordingError(f"--zone {quoted(name)}: expected a name like America/Chicago, UTC or +08:00") from None

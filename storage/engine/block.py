@@ -108,7 +108,7 @@ def encode(keys: list[bytes], values: Sequence[bytes]) -> bytes:
     omitted, suffixes = [shared] * count, list(map(itemgetter(slice(shared, None)), keys))
     omitted[::RESTART_ROWS], suffixes[::RESTART_ROWS] = [0] * len(restarts), restarts
     parts = [b""] * (3 * count)
-    parts[::3] = map(_HEAD.pack, omitted, map(len, suffixes), map(len, values))
+    parts[::3] = map(_HEAD.pack, omitted, map(len, suffixes), map(len, values), strict=False)
     parts[1::3], parts[2::3] = suffixes, values
     groups = [b"".join(parts[at : at + 3 * RESTART_ROWS]) for at in range(0, 3 * count, 3 * RESTART_ROWS)]
     offsets = accumulate(map(len, groups[:-1]), initial=0)

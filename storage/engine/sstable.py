@@ -161,7 +161,7 @@ class TableWriter:
             self._keys += keys
         at = self._fill_block(rows, 0) if self._block.rows else 0
         if not deletions:  # encode whole blocks at once
-            ends = list(accumulate(map(add, map(len, keys), map(len, values)), initial=0))
+            ends = list(accumulate(map(add, map(len, keys), map(len, values), strict=False), initial=0))
             while (end := bisect_left(ends, ends[at] + self._block_bytes, at)) <= len(rows):
                 self._last_key = keys[end - 1]
                 self._add_block(*self._compress(block.encode(keys[at:end], values[at:end]), keys[at]))

@@ -5,14 +5,12 @@ This happens before any filter or expression runs, so a query cannot spell a key
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 import polars as pl
 
 from storage.history import AUDIT
 from storage.schema import Table
-
-Frame = TypeVar("Frame", pl.DataFrame, pl.LazyFrame)
 
 # The patterns of `api.identity.redaction`. Neither package may import the other.
 CREDENTIAL: Final = (
@@ -22,7 +20,7 @@ _SECRET: Final = "|".join(f"[0-9A-Fa-f]{{{at}}}[G-Zg-z_-][A-Za-z0-9_-]{{{31 - at
 CTP_PASSWORD: Final = rf"(^|[^A-Za-z0-9_-]|\\[nrt])([0-9a-f]{{7}}_)(?:{_SECRET})($|[^A-Za-z0-9_-])"
 
 
-def redact_rows(table: Table, rows: Frame) -> Frame:
+def redact_rows[Frame: (pl.DataFrame, pl.LazyFrame)](table: Table, rows: Frame) -> Frame:
     """Redact the free text in rows of the audit trail. Return the rows of any other table as they are."""
     if table is not AUDIT:
         return rows

@@ -375,7 +375,7 @@ class Exchange:
             try:
                 await leader.apply(*(instruments or (copper(), INDEX_FUTURE)))
                 return leader
-            except (NotLeader, NoQuorum):
+            except NotLeader, NoQuorum:
                 await trio.sleep(0.01)
 
 

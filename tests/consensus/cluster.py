@@ -127,7 +127,7 @@ class Cluster:
                 leader = self.replicas[await self.leader()]
                 try:
                     return await leader.submit(commands)
-                except (NotLeader, NoQuorum):
+                except NotLeader, NoQuorum:
                     await trio.sleep(0.01)
 
     async def agree(self, timeout_s: float = 100.0) -> None:

@@ -57,7 +57,7 @@ def test_a_leader_without_a_majority_resolves_every_command_by_its_deadline(tmp_
             try:
                 leader.core.propose([b"x"], done, 2.0)
                 proposed += 1
-            except (NoQuorum, NotLeader):
+            except NoQuorum, NotLeader:
                 refused += 1
             simulation.turn(0.005)  # nothing is delivered, and no connection is reported down
         assert len(waited) == proposed > 0

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.install.debian import NotHere
-from tests.install.pythons import ROOT, another, environment, run, uv
+from tests.install.pythons import ROOT, NotHere, environment, older, run, uv
 from tests.install.sharing import place_of_the_run, shared
 
 
@@ -66,21 +65,20 @@ def _build(folder: Path) -> None:
 
 
 @pytest.fixture(scope="session")
-def another_python(registry: None) -> Path:
-    """A Python interpreter of a different version."""
+def older_python(registry: None) -> Path:
+    """A Python that the client and the last release support, and the exchange does not."""
     try:
-        return another()
+        return older()
     except NotHere as reason:
-        pytest.skip(f"cannot test with another Python version: {reason}")
+        pytest.skip(f"cannot test with an older Python: {reason}")
 
 
 @pytest.fixture(scope="session")
-def installed(another_python: Path, wheels: Wheels, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The bin directory of a new virtual environment of that Python, with the exchange installed."""
+def installed(wheels: Wheels, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The bin directory of a new virtual environment with the exchange installed."""
 
     def make(folder: Path) -> None:
-        tools = ("hypothesis", "pytest", "pytest-timeout", "pytest-trio", "pytest-xdist")
-        programs = environment(another_python, folder, wheels.exchange, *tools)
+        programs = environment(Path(sys.executable), folder, wheels.exchange, "pytest")
         # compile once, instead of in three nodes at the same time
         run(programs / "python", "-c", "import node.server.app, node.cli.operations.up")
 

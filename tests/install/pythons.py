@@ -9,11 +9,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from tests.install.debian import NotHere, unpack
-
 ROOT: Final = Path(__file__).parents[2]
-# Newest first, each with the Debian release that ships it.
-NEWER: Final = (("3.15", "forky"), ("3.14", "forky"), ("3.13", "trixie"))
+OLDER: Final = ("3.11", "3.12", "3.13", "3.14")
 # Compile modules on first import and cache them, which takes a tenth of the time of compiling them all.
 ENVIRON: Final = {
     name: value
@@ -22,25 +19,18 @@ ENVIRON: Final = {
 } | {"QAEXCHANGE_COMPILED": "no"}
 
 
-def another() -> Path:
-    """Return the newest available Python, if it differs from the running one. Raises NotHere."""
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "qaexchange"
-    problems = []
-    for version, release in NEWER:
-        if sys.version_info[:2] == tuple(map(int, version.split("."))):
-            continue
-        found = shutil.which(f"python{version}")
-        if found is not None and _works(Path(found)):
-            return Path(found)
-        try:
-            interpreter = unpack(version, release, cache)
-        except NotHere as reason:
-            problems.append(f"{version}: {reason}")
-            continue
-        if _works(interpreter):
-            return interpreter
-        problems.append(f"{version}: {interpreter} does not start")
-    raise NotHere("; ".join(problems))
+class NotHere(Exception):
+    """A program is unavailable on this machine."""
+
+
+def older() -> Path:
+    """Return the oldest Python on this machine that the client supports, other than the running one. Raises NotHere."""
+    for version in OLDER:
+        for folder in os.get_exec_path():  # the first match may be the shim of a version manager
+            found = shutil.which(f"python{version}", path=folder)
+            if found is not None and _works(Path(found)):
+                return Path(found)
+    raise NotHere(f"this machine has none of the Python versions {', '.join(OLDER)}")
 
 
 def _works(interpreter: Path) -> bool:

@@ -96,3 +96,14 @@ def test_the_client_imports_without_data_files(tmp_path: Path) -> None:
             archive.write(file, file.relative_to(package.parent))
         archive.writestr("__main__.py", "import qaexchange as q; q.SyncClient; assert '.zip' in q.__file__")
     subprocess.run([sys.executable, tmp_path / "program.zip"], check=True)
+
+
+async def test_the_standalone_client_trades_on_an_older_python(
+    older_python: Path, wheels: Wheels, tmp_path: Path
+) -> None:
+    python = environment(older_python, tmp_path, wheels.client, constrained=False) / "python"
+    run(python, "-m", "compileall", "-q", *python.parents[1].glob("lib/*/site-packages/qaexchange"))
+    async with LocalCluster.temporary(tmp_path / "cluster", nodes=1) as cluster:
+        await cluster.wait_until_ready()
+        url = cluster.config.nodes[0].api_url
+        assert await trio.to_thread.run_sync(run, python, "-c", TRADE, url) == "Accepted\n"

@@ -1,11 +1,10 @@
-"""The built exchange, installed under another Python version and run in an empty directory."""
+"""The built exchange, installed in a new environment and run in an empty directory."""
 
 from __future__ import annotations
 
 import re
 import signal
 import subprocess
-import sys
 import zipfile
 from collections import Counter
 from pathlib import Path
@@ -19,13 +18,6 @@ pytestmark = [
     pytest.mark.integration,
     pytest.mark.timeout(900),
 ]  # the first test waits for hundreds of megabytes of packages
-
-DIGESTS = """
-from hashlib import blake2b
-from tests.node.exchange.stream import run
-machines = [run(seed=seed, commands=4_000)[0] for seed in (3, 4, 5)]
-print(*[one.digest().hex() for one in machines], *[blake2b(b"".join(one.snapshot())).hexdigest() for one in machines])
-"""
 
 
 def test_up_starts_a_cluster_in_an_empty_directory_and_trades(installed: Path, tmp_path: Path) -> None:
@@ -91,24 +83,6 @@ def test_pytest_finds_the_fixture_in_a_project_with_its_own_api(installed: Path,
     (tmp_path / "api.py").write_text("MINE = True")
     (tmp_path / "test_bot.py").write_text("from api import MINE\n" + (ROOT / "examples/test_bot.py").read_text())
     assert "1 passed" in run(installed / "pytest", "-k", "stop", "--basetemp", tmp_path / "tmp", cwd=tmp_path)
-
-
-def test_the_rules_are_the_same_on_both_pythons(installed: Path) -> None:
-    assert run(installed / "python", "-c", "import sys; print(sys.version_info[:2])") != f"{sys.version_info[:2]}\n"
-    here, there = (run(python, "-c", DIGESTS, cwd=ROOT) for python in (sys.executable, installed / "python"))
-    assert len(here.split()) == 6
-    assert here == there
-    options = ("-q", "-p", "no:cacheprovider", "-o", "addopts=")
-    reported = run(
-        installed / "python",
-        "-m",
-        "pytest",
-        *options,
-        "tests/golden",
-        "tests/node/exchange/identity/test_users.py",
-        cwd=ROOT,
-    )
-    assert re.search(r"^\d{3,} passed", reported, re.M)
 
 
 def test_the_wheels_have_each_file_once(wheels: Wheels) -> None:

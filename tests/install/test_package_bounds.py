@@ -37,15 +37,8 @@ trio.run(sell, *sys.argv[1:])
 
 @pytest.fixture(params=["lowest", "newest"])
 def programs(request: pytest.FixtureRequest, wheels: Wheels, tmp_path: Path) -> Path:
-    python = Path(sys.executable)
-    if request.param == "lowest":
-        if sys.version_info[:2] != (3, 11):
-            pytest.skip("the lowest packages have wheels only for the oldest supported Python")
-        return environment(python, tmp_path, wheels.exchange, *lowest(), constrained=False)
-    another = request.getfixturevalue("another_python")
-    if int(run(another, "-c", "import sys; print(sys.version_info.minor)")) > sys.version_info.minor:
-        python = another
-    return environment(python, tmp_path, wheels.exchange, constrained=False)
+    pinned = lowest() if request.param == "lowest" else []
+    return environment(Path(sys.executable), tmp_path, wheels.exchange, *pinned, constrained=False)
 
 
 async def test_a_plain_install_trades_exports_and_takes_a_backup(

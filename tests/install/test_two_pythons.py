@@ -1,19 +1,23 @@
-"""Nodes that run different Python versions reach the same state."""
+"""A node of the last release on an older Python reaches the same state as this release's nodes."""
 
 from __future__ import annotations
 
+import tomllib
 from decimal import Decimal
 from pathlib import Path
 
 import pytest
 import trio
 
+from chaos.lab import released
 from node.host.security.secrets import ADMIN_USERNAME
 from node.host.status.cluster_status import StatusPoller
 from node.ops.local.cluster import Launch, LocalCluster
 from qaexchange import NewOrder, Rejected, TrioClient
 from tests.api.client.real import CU, order, trader
-from tests.raft_timings import RELAXED_TIMINGS
+from tests.install.pythons import environment
+from tests.released.test_mixed import LAST, founded_by
+from tests.released.test_mixed import last as last
 
 pytestmark = [
     pytest.mark.slow,
@@ -48,9 +52,12 @@ async def trade(ada: TrioClient, grace: TrioClient, accounts: tuple[str, str], r
     assert refused.value.name == "REQUEST_ID_REUSED"
 
 
-async def test_nodes_on_two_pythons_agree_under_either_leader(installed: Path, tmp_path: Path) -> None:
-    cluster = LocalCluster.temporary(tmp_path, raft=RELAXED_TIMINGS)
-    cluster.launches["n3"] = Launch(python=str(installed / "python"))
+async def test_nodes_on_two_pythons_agree_under_either_leader(older_python: Path, last: Path, tmp_path: Path) -> None:
+    released.extract(LAST, ["pyproject.toml", "constraints.txt"], tmp_path)
+    packages = tomllib.loads((tmp_path / "pyproject.toml").read_text("utf-8"))["project"]["dependencies"]
+    programs = environment(older_python, tmp_path, "-c", tmp_path / "constraints.txt", *packages, constrained=False)
+    cluster = founded_by(last, tmp_path)
+    cluster.launches["n3"] = Launch(python=str(programs / "python"), environ=released.environ(last))
     async with cluster:
         overview = await cluster.wait_until_ready()
         urls = [node.api_url for node in cluster.config.nodes]

@@ -6,8 +6,7 @@ import shutil
 import pytest
 
 from tests.install import wine
-from tests.install.debian import NotHere
-from tests.install.pythons import ROOT
+from tests.install.pythons import ROOT, NotHere
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1_800)]
 

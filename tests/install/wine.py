@@ -7,8 +7,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.install.debian import NotHere
-from tests.install.pythons import ENVIRON, ROOT, run
+from tests.install.pythons import ENVIRON, ROOT, NotHere, run
 
 # Wine 8 lacks CopyFile2, and its WMI takes a minute to fail. Python can do without both.
 REPAIRS = "import _winapi, sys; vars(_winapi).pop('CopyFile2', None); sys.modules['_wmi'] = None"

@@ -149,7 +149,7 @@ class Nodes:
             leader = await self.settled()
             try:
                 receipts = await leader.replica.submit([encode_command(command) for command in commands])
-            except (NoQuorum, NotLeader):  # the machine is busy; nothing was appended, so retry
+            except NoQuorum, NotLeader:  # the machine is busy; nothing was appended, so retry
                 await trio.sleep(0.05)
                 continue
             answers = [receipt.result[0] for receipt in receipts]

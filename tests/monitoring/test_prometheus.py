@@ -64,7 +64,7 @@ async def seen(url: str) -> Any:
             try:
                 found = (await http.get(f"{url}/query", params=query)).json()["data"]["result"]
                 groups = (await http.get(f"{url}/rules")).json()["data"]["groups"]
-            except (httpx.TransportError, ValueError, KeyError):  # Prometheus is still starting
+            except httpx.TransportError, ValueError, KeyError:  # Prometheus is still starting
                 continue
             rules = [rule for group in groups for rule in group["rules"]]
             if found and found[0]["value"][1] == "3" and all(rule["health"] != "unknown" for rule in rules):

@@ -70,7 +70,7 @@ def _call(where: str, function: Any, least: int) -> Iterator[str]:
     """Yield the line of a function that has at least `least` parameters."""
     try:
         found = [one for one in parameters(function) if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)]
-    except (TypeError, ValueError):  # a class without a signature of its own, such as an exception
+    except TypeError, ValueError:  # a class without a signature of its own, such as an exception
         return
     words = [one.name + "=" * (one.default is not one.empty) for one in found]
     positional = sum(map(is_positional, found))

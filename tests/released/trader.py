@@ -40,7 +40,7 @@ def submit(client: SyncClient, order: NewOrder) -> str:
             return client.submit(order).order_id
         except Rejected:
             return ""
-        except (OutcomeUnknown, Unavailable):
+        except OutcomeUnknown, Unavailable:
             continue
 
 

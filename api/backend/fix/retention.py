@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 def fair_share(sizes: Iterable[int], room: int) -> int:
@@ -23,7 +20,7 @@ def fair_share(sizes: Iterable[int], room: int) -> int:
     return share
 
 
-def surplus(groups: Sequence[Sequence[T]], size: Callable[[T], int], room: int) -> Iterator[tuple[T, int]]:
+def surplus[T](groups: Sequence[Sequence[T]], size: Callable[[T], int], room: int) -> Iterator[tuple[T, int]]:
     """Yield each holder that exceeds its share of `room`, and by how much.
 
     The room is divided among the groups first, so that a group gains nothing from having many members.

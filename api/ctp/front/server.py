@@ -85,7 +85,7 @@ class Front:
                 nursery.start_soon(link.keep_sending)
                 await self._converse(link, self._client if self._settings.secret else client, nursery, forget)
                 nursery.cancel_scope.cancel()
-        except* (trio.BrokenResourceError, trio.TooSlowError):
+        except* trio.BrokenResourceError, trio.TooSlowError:
             pass
         except* Malformed as group:
             log.warning("closed the connection of a CTP program: %s", _first(group))

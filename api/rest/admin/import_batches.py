@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import trio
 
@@ -21,14 +21,14 @@ from api.rest.route import Call, Result
 from api.schemas.admin import CreateUser
 from node.exchange.commands import Command
 
-Row = TypeVar("Row")
-Prepared = TypeVar("Prepared")
 Outcome = Result | Exception | None  # None: the row needed no command
 
 PREPARE_S: Final = 1.0  # no further row is begun after this long, so that the client does not time out
 
 
-async def prepare_rows(rows: Sequence[Row], prepare: Callable[[Row], Awaitable[Prepared | None]]) -> list[Prepared]:
+async def prepare_rows[Row, Prepared](
+    rows: Sequence[Row], prepare: Callable[[Row], Awaitable[Prepared | None]]
+) -> list[Prepared]:
     """Prepare rows until one fails or returns None, or the time is up. Raises ApiError if the first row fails."""
     deadline = trio.current_time() + PREPARE_S
     prepared: list[Prepared] = []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -35,8 +35,6 @@ from node.exchange.commands import (
 )
 from node.exchange.identity.users import User
 
-NewUser = TypeVar("NewUser", trading_schemas.Register, admin_schemas.CreateUser)
-
 
 async def register(call: Call) -> Result:
     """Register a user with the Trader role. No account is opened.
@@ -65,16 +63,19 @@ def _is_from_node(call: Call) -> bool:
     return True
 
 
+type NewUser = trading_schemas.Register | admin_schemas.CreateUser
+
+
 @dataclass(frozen=True, slots=True)
-class Registration(Generic[NewUser]):
+class Registration[Body: NewUser]:
     """A request for a new user that has passed its checks, with the hash of its password."""
 
-    body: NewUser
+    body: Body
     password_hash: str
     is_retry: bool  # the user exists, and was created with this request's key and password
 
 
-async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, str], RegisterUser]) -> Result:
+async def register_user[Body: NewUser](call: Call, body: Body, command: Callable[[Body, str], RegisterUser]) -> Result:
     """Register a user, after normalizing the user name."""
     registration = await prepare_registration(call, body)
     made = await call.submit(await registration_command(call, registration, command))
@@ -82,7 +83,7 @@ async def register_user(call: Call, body: NewUser, command: Callable[[NewUser, s
     return made
 
 
-async def prepare_registration(call: Call, body: NewUser) -> Registration[NewUser]:
+async def prepare_registration[Body: NewUser](call: Call, body: Body) -> Registration[Body]:
     """Check a request for a new user, and hash its password. Raises ApiError.
 
     The slow hash is skipped if the name is rejected or the request is a retry.
@@ -108,8 +109,8 @@ async def prepare_registration(call: Call, body: NewUser) -> Registration[NewUse
     return Registration(body, await services.passwords.hash(body.password, claimant), is_retry=False)
 
 
-async def registration_command(
-    call: Call, registration: Registration[NewUser], command: Callable[[NewUser, str], RegisterUser]
+async def registration_command[Body: NewUser](
+    call: Call, registration: Registration[Body], command: Callable[[Body, str], RegisterUser]
 ) -> Command:
     """Return the command for a prepared registration, which must be submitted at once. Raises ApiError."""
     body = registration.body
@@ -119,7 +120,7 @@ async def registration_command(
     return _create_user_command(call, command(replace(body, username=name), registration.password_hash))
 
 
-async def confirm_registration(call: Call, registration: Registration[NewUser], made: Result) -> None:
+async def confirm_registration[Body: NewUser](call: Call, registration: Registration[Body], made: Result) -> None:
     """Raise Refused if a concurrent request with the same key created the user first, with another password."""
     if not registration.is_retry and made.data.get("repeated"):
         user = call.context.machine.users[made.data["user_id"]]
@@ -130,7 +131,7 @@ def _caller(call: Call) -> User | None:
     return None if call.maybe_principal is None else call.maybe_principal.user
 
 
-async def _check_retry_password(call: Call, known: User, body: NewUser, requester: User | None) -> None:
+async def _check_retry_password[Body: NewUser](call: Call, known: User, body: Body, requester: User | None) -> None:
     """Raise Refused if a retried registration has a different password than the original request.
 
     The client would otherwise believe that its new password was set. A mismatch counts as a failed login, so this check

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from hashlib import blake2b
-from typing import Final, TypeVar
+from typing import Final
 
 from api.identity.normalization import canonical_name
 from node.cli.cluster import RequestFailed
@@ -21,9 +21,6 @@ from node.host.security import private_files
 from node.host.terminal.screen import say
 from qaexchange import ClientError
 from qaexchange.bodies.admin.imports import ROWS_MAX
-
-Row = TypeVar("Row")
-Done = TypeVar("Done")
 
 KEY_BYTES: Final = 32
 
@@ -68,7 +65,9 @@ def current_leader() -> Iterator[None]:
         ) from None
 
 
-def send_rows(send: Callable[[Sequence[Row]], list[Done]], rows: Sequence[Row], lines: Sequence[int]) -> list[Done]:
+def send_rows[Row, Done](
+    send: Callable[[Sequence[Row]], list[Done]], rows: Sequence[Row], lines: Sequence[int]
+) -> list[Done]:
     """Send rows until all are done, and return their results. Raises ClientError or RequestFailed.
 
     `lines` has each row's line in the table.

@@ -90,7 +90,7 @@ def _advice(config: ClusterConfig, timeout_s: float) -> str:
         with credentials.connected(config.path, known=False, timeout_s=timeout_s) as client:
             credentials.use_saved(client, config, kept)
             me = client.me()
-    except (ClientError, RequestFailed, SecretsError):
+    except ClientError, RequestFailed, SecretsError:
         return ""
     if "Admin" not in me.roles or me.second_factor == "set":
         return ""

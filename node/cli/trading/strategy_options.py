@@ -53,7 +53,7 @@ def strategy_errors() -> Iterator[None]:
         yield
     except StrategyError as error:
         raise ConfigError(str(error)) from None
-    except (OperatorError, ClientError):
+    except OperatorError, ClientError:
         raise
     except Exception as error:
         frames = error.__traceback__

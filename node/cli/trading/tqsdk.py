@@ -101,7 +101,7 @@ def is_proxied(config: ClusterConfig) -> bool:
     url = f"http://{LOOPBACK}:{port_of(config)}/auth/realms/shinnytech/rest/get-grant/tq"
     try:
         return bool(httpx.get(url, trust_env=False).json()["account_type"] == config.id)
-    except (httpx.HTTPError, ValueError, LookupError, TypeError):
+    except httpx.HTTPError, ValueError, LookupError, TypeError:
         return False
 
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 import trio
@@ -32,7 +32,6 @@ from qaexchange.websocket.feed import Feed
 from qaexchange.websocket.wire import Event, NoticeEvent, TradesEvent
 
 QUIET_S: Final = 0.25  # a gap or a lost connection wakes no reader, so look for them this often
-T = TypeVar("T")
 
 app = typer.Typer(add_completion=False)
 
@@ -98,7 +97,7 @@ class _Interruptions:
             say(f"Gap: {self._gap_text}.", err=True)
 
 
-async def _next_or_none(messages: AsyncIterator[T]) -> T | None:
+async def _next_or_none[T](messages: AsyncIterator[T]) -> T | None:
     with trio.move_on_after(QUIET_S):
         return await anext(messages)
     return None

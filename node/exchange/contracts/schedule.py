@@ -7,7 +7,7 @@ schedule keeps the ordinary values, to which the terms return.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import asdict, replace
@@ -16,7 +16,6 @@ from node.exchange.commands import SetSchedule, Terms
 from node.exchange.events import TermsScheduled
 from node.exchange.types import RATE_SCALE
 
-T = TypeVar("T", bound=Terms)
 STEPS_MAX: Final = 16  # also of widenings and of order fee tiers
 
 
@@ -69,7 +68,7 @@ def strictest(bounds: Iterable[Bounds]) -> Bounds:
     return Bounds(margin, limit, lots, scope)
 
 
-def in_force(schedule: Schedule, terms: T, price_ticks: int) -> T:
+def in_force[T: Terms](schedule: Schedule, terms: T, price_ticks: int) -> T:
     """Return `terms` with the margins and limits that the schedule requires now."""
     bounds = strictest((schedule.reached, schedule.locked))
     return replace(terms, **asdict(bounded(schedule.ordinary, bounds, lot_value(terms, price_ticks))))

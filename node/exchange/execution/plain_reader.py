@@ -69,7 +69,7 @@ class PlainReader:
                 return False
             self._at = at + 5
             self.client_order_id = self._text(raw)
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return False
         return (
             (direction == 1 or direction == MINUS_ONE)
@@ -86,7 +86,7 @@ class PlainReader:
                 self._cancel_head = raw[: self._at]
             self._at = len(self._cancel_head)
             self.order_id = self._number(raw)
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             return False
         return self._ends_with_two(raw, SHORT_TEXT)
 

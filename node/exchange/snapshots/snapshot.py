@@ -188,7 +188,7 @@ def _difference(schema: Any, shape: Shape) -> str:
     """Describe the first section or column in which a snapshot's schema differs from this release's."""
     try:
         theirs = dict(schema)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return f"schema {schema!r:.200}"
     ours = {part.section.name: part.columns for part in shape.parts}
     for name in (*ours, *theirs):

@@ -95,7 +95,7 @@ def _append_batch(payload: bytearray, batch: list[Row]) -> bool:
     """
     try:
         encoded = _encoder.encode(batch)[ARRAY16_HEAD_BYTES:]
-    except (OverflowError, TypeError):
+    except OverflowError, TypeError:
         return False
     if len(payload) + len(encoded) >= FRAME_FULL:
         return False
@@ -149,7 +149,7 @@ def _single_tag(payload: bytes) -> tuple[int, int] | None:
     """Return the tag and the number of a frame's rows, or None if their tags differ or the frame is malformed."""
     try:
         rows = _tag_decoder.decode(payload)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return None
     return (rows[0].tag, len(rows)) if rows and rows.count(rows[0]) == len(rows) else None
 

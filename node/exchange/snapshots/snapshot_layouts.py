@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from operator import attrgetter
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from node.exchange.admin.announcements import Announcement
 from node.exchange.admin.contests import Contest, Contests, Entrant
@@ -56,10 +56,8 @@ from node.exchange.trading_day.mark_to_market import Marked
 from node.exchange.trading_day.settlement import Running, Settlements
 from node.exchange.trading_day.switch_state import MarketSwitch
 
-T = TypeVar("T")
 
-
-class Layout(Generic[T]):
+class Layout[T]:
     """Describes how snapshots store the objects of one class. `stored`, `linked` and `derived` are space-separated
     names of the attributes that are written as values, written as references, or rebuilt on restore.
     """

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import ItemsView
-from typing import Generic, TypeVar
 
 from sortedcontainers import SortedList
 
-K = TypeVar("K", int, str)
 
-
-class Agenda(Generic[K]):
+class Agenda[K: (int, str)]:
     """A timer queue that maps each key to the time (ns) at which it is due. Keys with equal times are ordered by key,
     so every replica processes them in the same order.
     """

@@ -101,7 +101,7 @@ def _at(raw: Any, where: str) -> Any:
     for step in _STEP.finditer(where):
         try:
             value = value[step[1]] if step[1] else value[int(step[2])]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return None
     return value
 

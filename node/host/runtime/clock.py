@@ -26,7 +26,7 @@ class SystemClock:
         return time.time_ns()
 
     def monotonic_ns(self) -> int:
-        return time.perf_counter_ns()  # on Windows, `monotonic_ns` has steps of 16 ms before Python 3.13
+        return time.monotonic_ns()
 
 
 class CorrectedClock:

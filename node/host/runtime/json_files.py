@@ -7,7 +7,7 @@ next to the new key to name the first release that can read the file.
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -16,14 +16,12 @@ from storage.release import RELEASE
 
 NEEDS: Final = "needs"
 
-T = TypeVar("T", bound=msgspec.Struct)
-
 
 class LaterFile(ValueError):
     """The file was written by a newer release of qaexchange, and this one cannot read it."""
 
 
-def decode(data: bytes, kind: type[T], *, newest: int = 0) -> T:
+def decode[T: msgspec.Struct](data: bytes, kind: type[T], *, newest: int = 0) -> T:
     """Decode one of a node's JSON files. `newest` is the highest supported format number, if the file type has one.
 
     Raises LaterFile, or msgspec.DecodeError for any other fault.
@@ -43,7 +41,7 @@ def decode(data: bytes, kind: type[T], *, newest: int = 0) -> T:
         raise
 
 
-def _later(document: dict[str, Any], kind: type[T], newest: int) -> str:
+def _later[T: msgspec.Struct](document: dict[str, Any], kind: type[T], newest: int) -> str:
     """Describe the format number or keys of a JSON file that this release does not know. Return an empty string if
     there are none.
     """

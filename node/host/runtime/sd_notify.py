@@ -50,7 +50,7 @@ def is_journal(stream: IO[str]) -> bool:
     """Return True if `stream` is connected to the systemd journal."""
     try:
         found = os.fstat(stream.fileno())
-    except (OSError, ValueError):  # closed, or not backed by a file
+    except OSError, ValueError:  # closed, or not backed by a file
         return False
     return os.environ.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
 

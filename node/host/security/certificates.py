@@ -372,7 +372,7 @@ def _authorities(path: Path) -> list[x509.Certificate]:
     for certificate in found:
         try:
             is_authority = certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-        except (x509.ExtensionNotFound, ValueError):
+        except x509.ExtensionNotFound, ValueError:
             is_authority = False
         if not is_authority:
             who = certificate.subject.rfc4514_string()
@@ -406,7 +406,7 @@ def _key(path: Path, remedy: str) -> ec.EllipticCurvePrivateKey:
 def _issued(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -415,7 +415,7 @@ def _check_identity(path: Path, certificate: x509.Certificate, cluster: str, nam
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         uris = names.get_values_for_type(x509.UniformResourceIdentifier)
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         uris = []
     expected = identity_uri(cluster, name)
     if uris != [expected]:

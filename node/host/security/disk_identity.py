@@ -170,7 +170,7 @@ def cluster_of(config: ClusterConfig, name: str) -> str:
     try:
         with path_of(config, name).open("rb") as file:
             return json_files.decode(file.read(FILE_BYTES_MAX), DiskIdentity, newest=FORMAT).cluster
-    except (OSError, UnicodeDecodeError, json_files.LaterFile, msgspec.DecodeError):
+    except OSError, UnicodeDecodeError, json_files.LaterFile, msgspec.DecodeError:
         return ""
 
 
@@ -220,5 +220,5 @@ def has_started(config: ClusterConfig, name: str) -> bool:
     """Return True if the node has ever run."""
     try:
         return load(config, name).began
-    except (IdentityError, ConfigError):
+    except IdentityError, ConfigError:
         return False

@@ -75,7 +75,7 @@ def load(config: ClusterConfig) -> tuple[str, dict[str, bytes]]:
         raise SecretsError(f"{path}: {error}; nothing was changed") from None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise SecretsError(f"{path}: {error}; restore it from a copy") from None
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise SecretsError(f"{path}: a key is not base64url; restore it from a copy") from None
     if file.active not in keys or len(keys) > KEYS_MAX or any(len(key) != KEY_BYTES for key in keys.values()):
         raise SecretsError(

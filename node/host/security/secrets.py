@@ -18,7 +18,7 @@ import binascii
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 import bcrypt
 import msgspec
@@ -31,8 +31,6 @@ from node.host.runtime import entropy, json_files
 from node.host.security import private_files, sealing
 
 _BCRYPT: Final = re.compile(r"\$2[aby]\$\d\d\$[./A-Za-z0-9]{53}")
-
-T = TypeVar("T", bound=msgspec.Struct)
 
 
 class _KeysFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -123,7 +121,7 @@ def load_signing_keys(config: ClusterConfig) -> SigningKeys:
     for kid, text in file.keys.items():
         try:
             secret = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             raise SecretsError(f"{path}: keys.{kid} is not base64url") from None
         if len(secret) < KEY_BYTES_MIN:
             raise SecretsError(
@@ -196,7 +194,7 @@ def load_administrator(config: ClusterConfig) -> Administrator:
     return administrator
 
 
-def _load(path: Path, kind: type[T]) -> T:
+def _load[T: msgspec.Struct](path: Path, kind: type[T]) -> T:
     data = private_files.read(path, "run `qaexchange init` once, and give every node of the cluster the same secrets")
     try:
         return json_files.decode(data, kind)

@@ -489,7 +489,7 @@ def _is_loading(body: bytes) -> bool:
     """Return True if an error response comes from a node that still loads its snapshot and its log."""
     try:
         return msgspec.json.decode(body, type=_ErrorResponse).error.detail("starting") is True
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return False
 
 

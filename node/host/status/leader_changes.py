@@ -30,7 +30,7 @@ def notice(config: ClusterConfig, overview: Overview, timeout_s: float) -> str:
     for _, body, _ in get_from_all(config, running, "/api/cluster/elections", timeout_s).values():
         try:
             lists.append(msgspec.json.decode(body, type=_Response).data)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             continue
     election_min_ms = min(view.election_min_ms or config.raft.election_min_ms for view in overview.views)
     since_ns = SystemClock().wall_ns() - WINDOW_MINUTES * 60 * 10**9

@@ -153,5 +153,5 @@ def clock_is_synchronized() -> bool:
     asked = ctypes.create_string_buffer(512)  # a zeroed struct timex only reads; 512 bytes fit any platform
     try:
         return int(ctypes.CDLL(None, use_errno=True).adjtimex(asked)) != _TIME_ERROR
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return os.name == "posix"

@@ -34,7 +34,7 @@ async def run(config: ClusterConfig, host: str, *, port: int | None = None, task
         port = port_of(config)
     try:
         listeners = await trio.open_tcp_listeners(port, host=host)
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         listeners = await trio.open_tcp_listeners(0, host=host)
     async with TrioClient([node.api_url for node in config.nodes], ssl_context=client_tls.trust(config)) as client:
         with ctp_port.announce(config.data_dir, port := listeners[0].socket.getsockname()[1]):

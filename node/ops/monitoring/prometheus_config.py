@@ -37,7 +37,7 @@ def merge(existing: str, generated: str, directory: Path) -> str | None:
         after = _dump(config)
         if _yaml().load(after) != config:
             return None
-    except (YAMLError, AttributeError, TypeError, ValueError):  # the last three: a value has the wrong type
+    except YAMLError, AttributeError, TypeError, ValueError:  # the last three: a value has the wrong type
         return None
     return existing if after == before else after
 

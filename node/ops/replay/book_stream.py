@@ -60,7 +60,7 @@ class BookStream:
             url = self._client.leader_url
             try:
                 await self._watch(url, first)
-            except* (LinkLost, trio.TooSlowError):
+            except* LinkLost, trio.TooSlowError:
                 self._client.route.next(url)
             await trio.sleep(PAUSE_S)
 

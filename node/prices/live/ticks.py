@@ -95,7 +95,7 @@ def _is_provisional(fields: Mapping[str, Any]) -> bool:
 def _number(value: Any) -> float:
     try:
         return float(value)
-    except (TypeError, ValueError):  # such as N/A
+    except TypeError, ValueError:  # such as N/A
         return 0.0
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import zlib
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -21,8 +21,6 @@ from node.exchange.commands import (
     SetSchedule,
     StartPlayback,
 )
-
-T = TypeVar("T")
 
 FORMAT: Final = 1
 FILE_BYTES_MAX: Final = 700_000  # in base64, a file fits the default limit of a request body
@@ -103,7 +101,7 @@ def encode(content: Manifest | list[Any]) -> bytes:
     return zlib.compress(msgspec.msgpack.encode(content))
 
 
-def decode(data: bytes, kind: type[T]) -> T:
+def decode[T](data: bytes, kind: type[T]) -> T:
     """Decompress and decode one file of a recording. Raises BadFile."""
     try:
         return msgspec.msgpack.decode(zlib.decompressobj().decompress(data, UNPACKED_BYTES_MAX), type=kind)

@@ -90,7 +90,7 @@ def requested_pace(data_dir: Path) -> SetPace | None:
     """Return the command that sets the playback speed requested by `qaexchange up`, or None if none is pending."""
     try:
         return msgspec.json.decode((data_dir / PACE_FILE).read_bytes(), type=SetPace)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
 
 

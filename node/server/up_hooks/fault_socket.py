@@ -62,7 +62,7 @@ def ask(data_dir: Path, request: Request) -> str:
     try:
         answer = fault_port.ask(data_dir, owner, msgspec.json.encode(request), TIMEOUT_S)
         reply = msgspec.json.decode(answer, type=_Reply)
-    except (ConnectionRefusedError, FileNotFoundError):
+    except ConnectionRefusedError, FileNotFoundError:
         raise LocalClusterError(
             f"{request.node} was not started by a `qaexchange up` that runs on {data_dir}; only such nodes take faults"
         ) from None

@@ -140,3 +140,10 @@ async def test_allow_lists_head_with_get(node: Node) -> None:
     async with await opened(node) as stream:
         await stream.send_all(b"PATCH /api/time HTTP/1.1\r\n" + HOST + b"\r\n")
         assert b"\r\nallow: GET, HEAD\r\n" in await answer(stream)
+
+
+async def test_a_chunked_body_is_refused_before_it_ends(node: Node) -> None:
+    size = node.context.settings.body_bytes_max + 1
+    unfinished = b"Transfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n" % (size, b" " * size)
+    statuses, _, _ = await answers(node, SUBMIT + unfinished, 1)
+    assert statuses == [413]

@@ -191,7 +191,7 @@ async def test_a_stuck_rest_client_is_dropped(tmp_path: Path, monkeypatch: pytes
                     raw.send(request)
                 except BlockingIOError:
                     await trio.sleep(0.01)
-                except (BrokenPipeError, ConnectionResetError):
+                except BrokenPipeError, ConnectionResetError:
                     break
         raw.close()
         async with client(node) as http:

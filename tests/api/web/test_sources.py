@@ -30,7 +30,7 @@ def test_pages_type_check_against_the_api_schemas(tools: Path, tmp_path: Path) -
     (tmp_path / "rest.json").write_bytes(rest_document(rest.ROUTES))
     (tmp_path / "socket.json").write_bytes(socket_document(None))
     node = f"{ROOT_DIR}/bin/node"
-    for command in (["types.mjs", tmp_path / "rest.json", tmp_path / "socket.json"], [tools / "typescript/bin/tsc"]):
+    for command in (["types.mjs", tmp_path / "rest.json", tmp_path / "socket.json"], [tools / "typescript-7/bin/tsc"]):
         done = subprocess.run([node, *command], cwd=WEB, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
 

@@ -86,7 +86,7 @@ def test_an_isolated_leader_stops_serving_before_another_can_lead(
                 served_until = now
             try:
                 old.core.propose([b"x"], lambda outcome: acknowledged.append((simulation.clock(), outcome)), 5.0)
-            except (NotLeader, NoQuorum):
+            except NotLeader, NoQuorum:
                 pass
             if led_from == 0 and any(node.core.raft.is_leader for node in rest):
                 led_from = now

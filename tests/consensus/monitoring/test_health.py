@@ -43,7 +43,7 @@ class Cluster:
     def write(self, timeout_s=2.0):
         try:
             self.leader.core.propose([b"x"], self.outcomes.append, timeout_s)
-        except (ConsensusError, ValueError):  # an election is running
+        except ConsensusError, ValueError:  # an election is running
             pass
 
     def acknowledged(self):

@@ -75,7 +75,7 @@ def test_function_results_match_duckdb(reference: duckdb.DuckDBPyConnection, exp
     ours = [row["x"] for row in ask(HISTORY, {"query_type": {"Sql": {"query": text}}})]
     theirs = [row[0] for row in reference.execute(text).fetchall()]
     assert len(ours) == len(theirs)
-    assert all(map(same, ours, theirs)), (ours, theirs)
+    assert all(map(same, ours, theirs, strict=False)), (ours, theirs)
 
 
 def test_sums_of_timestamps_are_exact_in_every_query_type() -> None:

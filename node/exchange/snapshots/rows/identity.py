@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.exchange.identity.cancel_on_disconnect import key_of
 from node.exchange.identity.users import User
-from node.exchange.snapshots.rows.section import Rows, Section, T
+from node.exchange.snapshots.rows.section import Rows, Section
 from node.exchange.snapshots.snapshot_layouts import (
     ARMED,
     FACTOR,
@@ -43,7 +43,7 @@ def load_user(machine: Machine, row: list[Any]) -> None:
     machine.users[user.user_id] = user
 
 
-def of_users(
+def of_users[T](
     name: str, layout: Layout[T], make: Callable[[], T], key: str, find: Callable[[User], dict[str, T]]
 ) -> Section:
     """Return a snapshot section that stores a dict that every user has, such as the user's API keys. The objects in the

@@ -11,7 +11,7 @@ import msgspec
 from node.exchange.limits.idempotency import IdempotencyKeys, Request
 from node.exchange.limits.quotas import UsageRanking
 from node.exchange.limits.sequenced_keys import KeySequence
-from node.exchange.snapshots.rows.section import Rows, Section, T, blocks
+from node.exchange.snapshots.rows.section import Rows, Section, blocks
 from node.exchange.snapshots.snapshot_layouts import (
     KEY_SEQUENCE,
 )
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from node.exchange.machine import Machine
 
 
-def requests_of_each(
+def requests_of_each[T](
     name: str, key_column: str, owners: Callable[[Machine], Mapping[str, T]], requests: Callable[[T], IdempotencyKeys]
 ) -> Section:
     """Return a snapshot section that stores the idempotency keys of each account or user, one row per key, oldest

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from node.exchange.funds.ledger import Account
 from node.exchange.snapshots.snapshot_frames import Row
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 BLOCK: Final = 256  # list items per row, for ids and short pairs
 TEXTS_BLOCK: Final = 32  # list items per row, for items of up to a kilobyte
 Rows = Iterator[Row]
-T = TypeVar("T")
 
 
 class Section(NamedTuple):
@@ -48,7 +47,7 @@ def blocks_or_empty(items: Iterable[Any]) -> Iterator[list[Any]]:
     yield from rest
 
 
-def single(name: str, layout: Layout[T], find: Callable[[Machine], T]) -> Section:
+def single[T](name: str, layout: Layout[T], find: Callable[[Machine], T]) -> Section:
     """Return a snapshot section that stores a single object in one row."""
 
     def rows(machine: Machine) -> Rows:
@@ -81,7 +80,7 @@ def collection(
     return Section(name, (column,), rows, load)
 
 
-def collection_of_each(
+def collection_of_each[T](
     name: str,
     columns: tuple[str, str],
     owners: Callable[[Machine], Mapping[str, T]],

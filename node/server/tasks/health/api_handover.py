@@ -144,7 +144,7 @@ async def responds(trust: ssl.SSLContext, url: str, *, local_address: str | None
         stream: trio.abc.Stream = await trio.open_tcp_stream(
             parts.hostname or "", parts.port or (443 if is_secure else 80), local_address=local_address
         )
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     try:
         if is_secure:

@@ -111,7 +111,7 @@ async def _ask(http: httpx.AsyncClient, member: Member) -> MemberRules:
         data = _decode(response.content).data
     except httpx.HTTPError as error:
         return MemberRules(member.name, problem=f"does not answer ({type(error).__name__})")
-    except (msgspec.MsgspecError, UnicodeDecodeError):
+    except msgspec.MsgspecError, UnicodeDecodeError:
         return MemberRules(member.name, problem="did not respond like a qaexchange node")
     return MemberRules(
         member.name,

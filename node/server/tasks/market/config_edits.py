@@ -264,7 +264,7 @@ class ConfigEdits:
     def _load(self) -> Settings | None:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=Settings)
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        except OSError, msgspec.MsgspecError, UnicodeDecodeError:
             return None
 
     async def _save(self) -> None:

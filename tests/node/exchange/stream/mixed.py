@@ -100,7 +100,7 @@ class MixedStream(Stream):
         steps, events = self._episodes.pop(self.rng.randrange(len(self._episodes)))
         try:
             command = steps.send(events)
-        except (StopIteration, Abandoned):
+        except StopIteration, Abandoned:
             return
         self._episodes.append((steps, self._entry([command])[0]))
 

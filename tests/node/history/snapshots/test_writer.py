@@ -82,7 +82,7 @@ def gone(pid: int) -> bool:
     """Return whether the process has exited. It may remain as a zombie if orphans are not reaped."""
     try:
         return "State:\tZ" in Path(f"/proc/{pid}/status").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

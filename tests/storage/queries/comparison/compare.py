@@ -60,9 +60,11 @@ def difference(ours, theirs, *, ordered):
     unmatched = list(theirs)
     for row in ours:
         candidates = unmatched[:1] if ordered else unmatched
-        match = next((other for other in candidates if len(row) == len(other) and all(map(same, row, other))), None)
+        match = next(
+            (other for other in candidates if len(row) == len(other) and all(map(same, row, other, strict=False))), None
+        )
         if match is None:
-            nearest = max(candidates, key=lambda other: sum(map(same, row, other)))
+            nearest = max(candidates, key=lambda other: sum(map(same, row, other, strict=False)))
             return f"{row} instead of {nearest}"
         unmatched.remove(match)
     return None

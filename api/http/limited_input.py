@@ -1,0 +1,53 @@
+"""Quart's request and websocket, with limits on what they buffer. Quart's own queues take any amount."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+from quart_trio.wrappers import TrioRequest, TrioWebsocket
+from quart_trio.wrappers.request import TrioBody
+from quart_trio.wrappers.websocket import TrioBuffer
+from werkzeug.exceptions import RequestEntityTooLarge
+
+QUEUED_MESSAGES_MAX: Final = 10
+
+
+class LimitedBody(TrioBody):
+    """A request body that fails as soon as it is too large. Quart would first wait for the end of a chunked one."""
+
+    _received_bytes = 0
+
+    async def put(self, data: bytes) -> None:
+        if self._must_raise is not None:
+            return
+        self._received_bytes += len(data)
+        if self._max_content_length is not None and self._received_bytes > self._max_content_length:
+            self._must_raise = RequestEntityTooLarge()
+            self.set_complete()
+        else:
+            await super().put(data)
+
+
+class LimitedRequest(TrioRequest):
+    body_class = LimitedBody
+
+
+class LimitedBuffer(TrioBuffer):
+    """The received messages of a websocket. After a disconnect, `get` returns the rest and then raises EndOfChannel."""
+
+    def __init__(self) -> None:
+        self._sender, self._receiver = trio.open_memory_channel[bytes | str](QUEUED_MESSAGES_MAX)
+
+    async def put(self, data: bytes | str) -> None:
+        await self._sender.send(data)
+
+    async def get(self) -> bytes | str:
+        return await self._receiver.receive()
+
+    def disconnect(self) -> None:
+        self._sender.close()
+
+
+class LimitedWebsocket(TrioWebsocket):
+    buffer_class = LimitedBuffer
