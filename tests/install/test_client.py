@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import platform
 import subprocess
 import sys
 import tomllib
@@ -12,6 +13,7 @@ from pathlib import Path
 
 import pytest
 import trio
+from packaging.specifiers import SpecifierSet
 
 import qaexchange
 from node.ops.local.cluster import LocalCluster
@@ -81,7 +83,7 @@ def test_both_distributions_have_the_same_version_and_licence() -> None:
     )
     assert client["version"] == RELEASE
     assert client["entry-points"]["pytest11"] == whole["entry-points"]["pytest11"]
-    assert whole["requires-python"].startswith(client["requires-python"])
+    assert platform.python_version() in SpecifierSet(client["requires-python"])
     assert set(client["dependencies"]) <= set(whole["dependencies"])
     licence = ROOT / "api/client/LICENSE"
     assert not licence.is_symlink()  # a symlink would point outside the sdist
@@ -98,9 +100,7 @@ def test_the_client_imports_without_data_files(tmp_path: Path) -> None:
     subprocess.run([sys.executable, tmp_path / "program.zip"], check=True)
 
 
-async def test_the_standalone_client_trades_on_an_older_python(
-    older_python: Path, wheels: Wheels, tmp_path: Path
-) -> None:
+async def test_the_client_trades_on_an_older_python(older_python: Path, wheels: Wheels, tmp_path: Path) -> None:
     python = environment(older_python, tmp_path, wheels.client, constrained=False) / "python"
     run(python, "-m", "compileall", "-q", *python.parents[1].glob("lib/*/site-packages/qaexchange"))
     async with LocalCluster.temporary(tmp_path / "cluster", nodes=1) as cluster:
