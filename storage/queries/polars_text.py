@@ -18,7 +18,9 @@ _PATTERN_PART: Final = re.compile(r"\\.|.", re.DOTALL)
 def like(writer: Generator, node: exp.Like | exp.ILike) -> str:
     """Write LIKE or ILIKE. Polars knows no escapes, so a pattern with a backslash becomes a regular expression."""
     pattern = node.expression.unnest()
-    if not pattern.is_string or "\\" not in pattern.name:
+    if not pattern.is_string:
+        raise refusal(node, "the pattern must be a string literal")
+    if "\\" not in pattern.name:
         return writer.like_sql(node) if isinstance(node, exp.Like) else writer.ilike_sql(node)
     parts = _PATTERN_PART.findall(pattern.name)
     if parts[-1] == "\\":
