@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from http import HTTPStatus
 from types import TracebackType
 from typing import Any, Final
@@ -14,6 +15,7 @@ from msgspec.structs import replace
 from quart import Quart, Response, request
 from quart.ctx import AppContext
 from quart.typing import ResponseTypes
+from quart.wrappers.base import ClientDisconnectedError
 from quart.wrappers.response import ResponseBody
 from quart_trio import QuartTrio
 from quart_trio.asgi import TrioASGIHTTPConnection
@@ -111,7 +113,8 @@ class SafeHTTPConnection(TrioASGIHTTPConnection):
             else:
                 await send(message)
 
-        await super().handle_request(nursery, request, safe_send)
+        with suppress(ClientDisconnectedError):  # Quart-Trio would report it as a failure
+            await super().handle_request(nursery, request, safe_send)
 
 
 class ApiApp(QuartTrio):

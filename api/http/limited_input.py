@@ -16,17 +16,23 @@ QUEUED_MESSAGES_MAX: Final = 10
 class LimitedBody(TrioBody):
     """A request body that fails as soon as it is too large. Quart would first wait for the end of a chunked one."""
 
-    _received_bytes = 0
+    def __init__(self, expected_content_length: int | None, max_content_length: int | None) -> None:
+        super().__init__(expected_content_length, max_content_length)
+        self._received = bytearray()  # a queue of tiny chunks would take many times their size
 
     async def put(self, data: bytes) -> None:
         if self._must_raise is not None:
             return
-        self._received_bytes += len(data)
-        if self._max_content_length is not None and self._received_bytes > self._max_content_length:
+        self._received += data
+        if self._max_content_length is not None and len(self._received) > self._max_content_length:
             self._must_raise = RequestEntityTooLarge()
             self.set_complete()
-        else:
-            await super().put(data)
+
+    def set_complete(self) -> None:
+        if not self._complete.is_set():
+            self._queue.put_nowait(bytes(self._received))
+            self._received.clear()
+        super().set_complete()
 
 
 class LimitedRequest(TrioRequest):

@@ -144,6 +144,8 @@ def _spread(call: Call, function: exp.Expr, value: str) -> str:
     """Write a variance or a standard deviation."""
     is_sample = not isinstance(function, exp.StddevPop | exp.VariancePop)
     number = f"CAST({value} AS DOUBLE)"
+    if call.over_groups and call.frame and not call.preceding and "UNBOUNDED" not in call.frame.upper():
+        raise refusal(function, "this frame would lose digits after a GROUP BY; group the rows in a subquery")
     if call.order or call.preceding:
         variance = _moving_variance(call, number, is_sample)
     elif is_sample:

@@ -34,7 +34,7 @@ class ShiftedClock:
         return time.time_ns() + self._offset_ns[0]
 
     def monotonic_ns(self) -> int:
-        return time.perf_counter_ns()
+        return time.monotonic_ns()
 
     def advance_to(self, wall_ns: int) -> None:
         """Jump to a time, unless it has passed."""

@@ -9,7 +9,10 @@ import httpx
 import msgspec
 import pytest
 import trio
+import trio.testing
+from quart_trio import QuartTrio
 
+from api.http.app import SafeHTTPConnection
 from api.limits.defaults import HEAD_BYTES_MAX
 from tests.api.exchange import Node, order
 from tests.api.http.test_server import answer, opened
@@ -147,3 +150,28 @@ async def test_a_chunked_body_is_refused_before_it_ends(node: Node) -> None:
     unfinished = b"Transfer-Encoding: chunked\r\n\r\n%x\r\n%b\r\n" % (size, b" " * size)
     statuses, _, _ = await answers(node, SUBMIT + unfinished, 1)
     assert statuses == [413]
+
+
+async def test_a_client_that_leaves_before_the_response_causes_no_error() -> None:
+    app = QuartTrio("test")
+    app.asgi_http_class = SafeHTTPConnection
+    has_left, answered = trio.Event(), []
+
+    @app.get("/")
+    async def answer_late() -> str:
+        with trio.CancelScope(shield=True):
+            await has_left.wait()
+        answered.append(True)
+        return "late"
+
+    async def receive() -> dict[str, str]:
+        await trio.testing.wait_all_tasks_blocked()
+        has_left.set()
+        return {"type": "http.disconnect"}
+
+    async def send(message: object) -> None:
+        await trio.lowlevel.checkpoint()
+
+    target = {"method": "GET", "scheme": "http", "path": "/", "raw_path": b"/", "query_string": b""}
+    await app({"type": "http", "http_version": "1.1", "headers": [(b"host", b"a")], **target}, receive, send)
+    assert answered

@@ -16,6 +16,7 @@ from storage.queries.sql_types import CASTS
 from tests.storage.queries.comparison.compare import compare, difference
 from tests.storage.queries.comparison.grammar import both_forms
 from tests.storage.queries.comparison.tables import Databases
+from tests.storage.queries.test_query import ask, trade, view
 
 MANUAL = (Path(__file__).parents[4] / "docs/sql.md").read_text(encoding="utf-8")
 FOR_DUCKDB = {
@@ -249,3 +250,10 @@ def test_forms_of_exists_that_need_polars_2_2(databases, condition):
 def test_the_translation_logs_no_warning(caplog):
     sql.validate_sql("SELECT * EXCEPT (price) FROM trades", BY_NAME)
     assert caplog.messages == []
+
+
+@pytest.mark.parametrize("frame", ["ROWS BETWEEN 3 PRECEDING AND 1 PRECEDING", "RANGE 3 PRECEDING"])
+def test_a_deviation_over_groups_is_rejected_where_it_would_lose_digits(frame):
+    text = f"SELECT STDDEV(MAX(price)) OVER (ORDER BY log_index {frame}) FROM trades GROUP BY log_index"
+    with pytest.raises(BadQuery, match="would lose digits"):
+        ask(view(trade(1, "a", 5_000, 1)), {"query_type": {"Sql": {"query": text}}})
