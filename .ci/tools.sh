@@ -29,5 +29,12 @@ take_helm() {
         && ln -sf ../helm/bin/helm .venv/bin/helm
 } > /dev/null 2>&1
 [ -x .venv/bin/helm ] || command -v helm > /dev/null || take_helm || echo "could not take helm, which needs micromamba"
+# openctp-ctp crashes on later Pythons. A symbolic link would make this one a part of the virtual environment.
+take_python() {
+    micromamba create --yes --quiet --prefix "$PWD/.venv/python3.12" --override-channels --channel conda-forge python=3.12 \
+        && printf '#!/bin/sh\nexec "%s" "$@"\n' "$PWD/.venv/python3.12/bin/python3.12" > .venv/bin/python3.12 \
+        && chmod +x .venv/bin/python3.12
+} > /dev/null 2>&1
+[ -x .venv/bin/python3.12 ] || take_python || echo "could not take Python 3.12, which needs micromamba"
 wait "$quickfix" && { [ -z "${CI:-}" ] || ! command -v g++ > /dev/null || export QAEXCHANGE_QUICKFIX=required; } \
     || echo "could not take QuickFIX"

@@ -22,7 +22,7 @@ import tomlkit
 
 from node.ops.local.ports import free_ports
 from qaexchange import ClientError, SyncClient
-from tests.install import ctp_clients
+from tests.install import ctp_clients, pythons
 from tests.markdown_steps import Step, as_script, check_output, says, shell, steps_in
 from tests.raft_timings import RELAXED_TIMINGS
 
@@ -148,6 +148,7 @@ def test_a_reader_completes_the_tutorials_one_after_another(tmp_path: Path, qaex
     assert first == repeated
     assert len(list(tmp_path.glob("chaos-*/report.html"))) == 3
     ctp_clients.install(tmp_path / "probe", "--only-binary", ":all:", "openctp-ctp==6.7.11.0")  # skips without it
+    reader.environ["PATH"] = f"{pythons.find(pythons.FOR_OPENCTP).parent}:{reader.environ['PATH']}"
     reader.follow(CTP, ROOT / "docs/ctp.md")
 
 

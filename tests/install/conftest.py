@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.install.pythons import ROOT, NotHere, environment, older, run, uv
+from tests.install.pythons import ROOT, environment, find, run, uv
 from tests.install.sharing import place_of_the_run, shared
 
 
@@ -66,11 +66,8 @@ def _build(folder: Path) -> None:
 
 @pytest.fixture(scope="session")
 def older_python(registry: None) -> Path:
-    """A Python that the client and the last release support, and the exchange does not."""
-    try:
-        return older()
-    except NotHere as reason:
-        pytest.skip(f"cannot test with an older Python: {reason}")
+    """A Python that the client and the last release support."""
+    return find("3.11", "3.12", "3.13")
 
 
 @pytest.fixture(scope="session")

@@ -9,8 +9,10 @@ import sys
 from pathlib import Path
 from typing import Final
 
+import pytest
+
 ROOT: Final = Path(__file__).parents[2]
-OLDER: Final = ("3.11", "3.12", "3.13", "3.14")
+FOR_OPENCTP: Final = "3.12"  # its wrapper crashes on later versions
 # Compile modules on first import and cache them, which takes a tenth of the time of compiling them all.
 ENVIRON: Final = {
     name: value
@@ -23,14 +25,14 @@ class NotHere(Exception):
     """A program is unavailable on this machine."""
 
 
-def older() -> Path:
-    """Return the oldest Python on this machine that the client supports, other than the running one. Raises NotHere."""
-    for version in OLDER:
-        for folder in os.get_exec_path():  # the first match may be the shim of a version manager
+def find(*versions: str) -> Path:
+    """Return the first of these Python versions that this machine has. Skips the test if it has none."""
+    for version in versions:
+        for folder in (Path(sys.executable).parent, *os.get_exec_path()):  # a match may be a shim that does not work
             found = shutil.which(f"python{version}", path=folder)
             if found is not None and _works(Path(found)):
                 return Path(found)
-    raise NotHere(f"this machine has none of the Python versions {', '.join(OLDER)}")
+    pytest.skip(f"this machine lacks Python {' or '.join(versions)}")
 
 
 def _works(interpreter: Path) -> bool:

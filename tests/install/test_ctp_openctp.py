@@ -14,7 +14,7 @@ from node.exchange.commands import PlaceOrder
 from tests.api.diff.market import newest_exchange
 from tests.api.exchange import COPPER
 from tests.install.ctp_clients import install
-from tests.install.pythons import ENVIRON, ROOT
+from tests.install.pythons import ENVIRON, FOR_OPENCTP, ROOT, find
 from tests.node.exchange.driver import OPEN, SELL
 
 pytestmark = pytest.mark.integration
@@ -25,6 +25,7 @@ OPENCTP = os.environ.get("QAEXCHANGE_OPENCTP", "6.3.15.7 6.7.11.0").split()
 
 @pytest.mark.parametrize("release", OPENCTP)
 async def test_openctp_trades(tmp_path: Path, release: str) -> None:
+    python = find(FOR_OPENCTP)
     packages = tmp_path / "packages"
     install(packages, "--only-binary", ":all:", f"openctp-ctp=={release}")
     before = {path: path.stat().st_mtime_ns for path in packages.rglob("*.so")}
@@ -37,7 +38,7 @@ async def test_openctp_trades(tmp_path: Path, release: str) -> None:
             "QAEXCHANGE_TOKEN": node.token(user),
             "PYTHONPATH": f"{packages}:{ROOT}",
         }
-        program = (sys.executable, Path(__file__).with_name("openctp_program.py"))
+        program = (python, Path(__file__).with_name("openctp_program.py"))
         command = (sys.executable, "-m", "node", "ctp", "run", "--config", ROOT / "cluster.toml", "--", *program)
         done = await trio.run_process(
             command, cwd=tmp_path, env=ENVIRON | variables, capture_stdout=True, capture_stderr=True, check=False

@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(1_800)]
 CLIENT = "from qaexchange import SyncClient"
 GATEWAY = "from qaexchange.vnpy import QaexchangeGateway; from vnpy.trader.engine import MainEngine"
 EXCHANGE = "import subprocess, sys; subprocess.run([sys.prefix + '/bin/qaexchange', 'version'], check=True)"
+LIVE = "from node.prices.live.ctp_library import MarketDataApi; MarketDataApi()"
 PEERS = "benchmarks/peers.txt", "benchmarks/storage_peers.txt"
 WITHOUT_GUI = "./api/client loguru numpy requests ta-lib tzlocal", "--no-deps vnpy"
 
@@ -33,7 +34,7 @@ LARGE = {  # hundreds of megabytes each
     ("-c constraints.txt uv", "-c constraints.txt '.[dev]'"): f"import pytest; {EXCHANGE}",
     ("-c constraints.txt -e .",): EXCHANGE,
     ("-e .",): EXCHANGE,
-    ("-c constraints.txt -e '.[live]'",): f"from node.prices.live.ctp_feed import load_api; load_api(); {EXCHANGE}",
+    ("-c constraints.txt -e '.[live]'",): f"{LIVE}; {EXCHANGE}",
     ("-q -c constraints.txt -e '.[docs]'",): f"import furo, myst_parser; {EXCHANGE}",
     ("-c constraints.txt uv", "-c constraints.txt -e '.[dev]'"): f"import pytest; {EXCHANGE}",
     ("--quiet --target tutorial/ctp openctp-ctp==6.7.11.0",): "import os; assert os.listdir('tutorial/ctp')",

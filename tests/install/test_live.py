@@ -1,4 +1,4 @@
-"""`qaexchange market follow`, through openctp-ctp, on the CTP front of a second exchange that plays a recording."""
+"""`qaexchange market follow`, on the CTP front of a second exchange that plays a recording."""
 
 from __future__ import annotations
 
@@ -137,7 +137,6 @@ async def bars_of(client: TrioClient, instrument_id: str, period: str, count: in
     return [[row[place] for place in places] for row in found.rows[:count]]
 
 
-@pytest.mark.slow
 async def test_a_second_exchange_has_the_same_ticks_and_bars(tmp_path: Path) -> None:
     path = ticks.write(tmp_path / "rubber.csv", ticks.day_rows("20210310", "20210309", 14_000, 14_015)[1:41])
     await follow_a_playback(tmp_path, path, ticks.RUBBER, 16)

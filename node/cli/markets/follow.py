@@ -70,13 +70,14 @@ def follow(
 ) -> None:
     """Play live prices from a CTP market data front until Ctrl-C. It opens no trading connection."""
     from node.host.runtime import logs
-    from node.prices.live.ctp_feed import CtpFeed, FeedLogin, load_api
+    from node.prices.live.ctp_feed import CtpFeed, FeedLogin
+    from node.prices.live.ctp_library import MarketDataApi
     from node.prices.live.follower import LiveMarket
 
     for address in front:
         if not _FRONT.fullmatch(address):
             raise typer.BadParameter("use tcp://HOST:PORT", param_hint="--front")  # it might contain a password
-    mdapi = load_api()
+    api = MarketDataApi()
     logs.configure("follow", "INFO")
     with credentials.connected(config, user=user) as client:
         password = os.environ.get(PASSWORD)
@@ -97,7 +98,7 @@ def follow(
             with market:
                 if any(one.simulated for one in client.instruments(live=True)):
                     typer.echo("This exchange has had generated prices; its charts will mix both.", err=True)
-                CtpFeed(mdapi, FeedLogin(front, broker, feed_user, password), market).run()
+                CtpFeed(api, FeedLogin(front, broker, feed_user, password), market).run()
         except KeyboardInterrupt:
             typer.echo("Stopped, and withdrew the quotes.", err=True)
         except _Terminated:

@@ -22,20 +22,6 @@ _PRICES: Final = {
 _BOOK: Final = {
     side: [(f"{side}Price{n}", f"{side}Volume{n}") for n in range(1, LEVELS_MAX + 1)] for side in ("Bid", "Ask")
 }
-CTP_FIELDS: Final = (
-    *(
-        "InstrumentID",
-        "TradingDay",
-        "ActionDay",
-        "UpdateTime",
-        "UpdateMillisec",
-        "Volume",
-        "OpenInterest",
-        "ClosePrice",
-    ),
-    *_PRICES.values(),
-    *(name for levels in _BOOK.values() for level in levels for name in level),
-)
 _WEEKDAYS: Final = Calendar("", "", [], [], [])
 
 

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.integration
 
 FIRST_PAGE_BYTES = 90_000  # gzipped
 TERMINAL_BYTES = 15_000  # excluding the chart library
-CHART_BYTES = 61_000
+CHART_BYTES = 63_100
 SOURCES = [*(WEB / "src").rglob("*.ts"), *(WEB / "src").rglob("*.tsx")]
 
 

@@ -145,12 +145,16 @@ const payAgain = () => pay('/api/account/deposit', { account_id: 'A', amount: 70
 
 /** Answer for an account that has one equal payment. The responses to writes are lost while `lost` says so. */
 function serveBookedPayment(state_time_ns: number, lost = () => false): void {
+  let log_index = 7
   exchange.answer = (request, body, query) => {
     if (request === 'GET /api/time') return { time_ns: 1.8e18, state_time_ns }
-    const records = Number(query.get('start_ns')) <= state_time_ns ? [{ ...PAYMENT, log_index: 7, time_ns: state_time_ns }] : []
+    const records = Number(query.get('start_ns')) <= state_time_ns ? [{ ...PAYMENT, log_index, time_ns: state_time_ns }] : []
     if (request.startsWith('GET')) return { records }
     execute(request, body)
-    if (!lost()) return {}
+    if (!lost()) {
+      log_index++ // the list now shows this payment
+      return {}
+    }
     now_ms += 11_000
     throw new Error('lost')
   }

@@ -35,7 +35,8 @@ signal.signal(signal.SIGINT, signal.SIG_IGN)
 client = SyncClient([sys.argv[1]], timeout_s=60)
 client.use_token(sys.argv[2])
 credentials.connected = lambda *_, **__: client
-ctp_feed.load_api = lambda: None
+from node.prices.live import ctp_library
+ctp_library.MarketDataApi = lambda: None
 ctp_feed.CtpFeed.run = run
 follow(["tcp://unused.invalid:1"], ["cu2701"], any_time=True)
 """
