@@ -56,10 +56,10 @@ def test_nothing_typed_for_the_settled_day_reaches_the_next(open_page, market, c
     page.get_by_label("Type to confirm").fill(day)
 
     clocks.set_clock(clock, seconds + 1)
+    expect(page.locator("main")).to_contain_text(f"{day} was settled automatically")
     expect(page.get_by_role("region", name="settled").locator("tbody tr").first).to_contain_text(day)
     next_day = call(admin, "GET", "/admin/session")["trading_day"]
     expect(page.locator("h1")).to_contain_text(next_day)
-    expect(page.locator("main")).to_contain_text(f"{day} was settled automatically")
     expect(page.get_by_label(f"Price {COPPER}")).to_have_value("")
     page.get_by_role("button", name="Settle the day").click()
     expect(page.get_by_role("alert")).to_contain_text(next_day)
