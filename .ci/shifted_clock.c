@@ -81,3 +81,24 @@ int fstatat64(int folder, const char *restrict path, struct stat64 *restrict sta
     FIND_REAL(fstatat64);
     return shift_file_time(real(folder, path, status, flags), status);
 }
+
+/* A Python that was built for an old C library calls these instead. */
+int __xstat64(int version, const char *path, struct stat64 *status)
+{
+    return stat64(path, status);
+}
+
+int __lxstat64(int version, const char *path, struct stat64 *status)
+{
+    return lstat64(path, status);
+}
+
+int __fxstat64(int version, int descriptor, struct stat64 *status)
+{
+    return fstat64(descriptor, status);
+}
+
+int __fxstatat64(int version, int folder, const char *path, struct stat64 *status, int flags)
+{
+    return fstatat64(folder, path, status, flags);
+}

@@ -1,6 +1,6 @@
 """Builds the CTP libraries for the web pages, in the background and once for each system.
 
-A node imports `api.ctp` only when somebody opens the page, and never on its event loop.
+A node imports the rest of `api.ctp` only when somebody opens the page, and never on its event loop.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <semaphore.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -56,4 +57,14 @@ time_t time(time_t *result)
     if (result)
         *result = precise.tv_sec;
     return precise.tv_sec;
+}
+
+/* A Python that was built for an old C library gives its locks a deadline on the wall clock. */
+int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline)
+{
+    static __typeof__(sem_timedwait) *real_sem_timedwait;
+    if (!real_sem_timedwait)
+        real_sem_timedwait = dlsym(RTLD_NEXT, "sem_timedwait");
+    struct timespec real_deadline = {deadline->tv_sec - (offset_s ? *offset_s : 0), deadline->tv_nsec};
+    return real_sem_timedwait(semaphore, &real_deadline);
 }

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -224,7 +225,8 @@ SOCKET_NONSENSE: list[tuple[str, str]] = [
     ('{"type":"submit_order","id":{"a":1}}', "id"),
     ('{"type":"subscribe","id":1,"channels":["everything"]}', "everything"),
     ('{"type":"query_orders","id":1,"account_id":"A","page":0}', "page"),
-    ("[" * 60_000, "recursion"),
+    ("[" * 60_000, "recursion|truncated"),  # the size of the stack decides
+    ('{"type":"ping","id":' + "[" * 30_000 + "]" * 30_000 + "}", "nested too deeply|`id`"),
 ]
 
 
@@ -237,7 +239,7 @@ async def test_an_unreadable_message_gets_an_error_and_the_socket_stays_open(
         await trader.send(text)
         answer = await trader.reply()
         assert (answer["type"], answer["success"], answer["error"]["code"]) == ("error", False, 9003)
-        assert says in answer["error"]["message"]
+        assert re.search(says, answer["error"]["message"])
         assert (await trader.ask(type="ping"))["type"] == "pong"
 
 

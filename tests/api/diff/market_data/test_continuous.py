@@ -321,6 +321,7 @@ async def test_an_index_leaves_out_a_busted_trade(market: Copper, monkeypatch: p
     await bust_last_trade("SHFE.al2701")
     await market.end_day()
     pool = node.context.history.queries
+    await pool._history.reached(node.machine.index)
     await Archiver(pool._history, pool, keep_days=1, archive_days=0).once()
     assert all(pool._history.archive.manifest[table][busted_day] for table in ("trades", "market_corrections"))
     await check_history(node, live, INDEX, monkeypatch)

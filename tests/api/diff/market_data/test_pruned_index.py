@@ -118,6 +118,7 @@ async def test_pruned_days_are_approximated_from_bars(node, monkeypatch, seed):
     days = sorted({trade.day for trade in trades})
     before = await load(node, INDEX)
     pool = node.context.history.queries
+    await pool._history.reached(node.machine.index)
     await Archiver(pool._history, pool, keep_days=rng.randint(1, 5), archive_days=0).once()
     main = await load(node, MAIN)
     for count in (rng.randint(1, 4), rng.randint(5, 7)):

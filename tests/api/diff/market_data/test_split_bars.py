@@ -93,6 +93,7 @@ async def test_the_second_bar_keeps_its_start_when_the_first_is_pruned(node):
             ]
 
     assert (await bars_of(COPPER))[1:] == [(opening, 2)]
+    await pool._history.reached(node.machine.index)
     await Archiver(pool._history, pool, keep_days=1, archive_days=0).once()
     pool._history.archive.prune([("trades", first_day)])
     assert await bars_of(COPPER) == await bars_of(INDEX) == [(opening, 2)]

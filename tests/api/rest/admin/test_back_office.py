@@ -171,8 +171,12 @@ class BackOffice:
         days = days_of(self.journal, account)[:-1]
         curve = await self.get(f"/api/account/{account}/equity-curve")
         assert curve["statistics"]["total_profit_rate"] == rate(prod(day.growth for day in days))
+        value = peak = 1
         for day, point in zip(days, curve["points"], strict=True):
-            assert list(point.values()) == [day.date, day.balance, day.profit, rate(day.growth)]
+            value *= day.growth
+            peak = max(peak, value)
+            drawdown = 1 - value / peak
+            assert list(point.values()) == [day.date, day.balance, day.profit, rate(day.growth), rate(1 + drawdown)]
             shown = await self.get(f"/api/account/{account}/statement/{day.date}")
             assert (shown["pre_balance"], shown["balance"], shown["commission"]) == (day.opening, day.balance, day.fees)
             assert shown["deposit"] - shown["withdraw"] == sum(one.amount for one in day.cash)
