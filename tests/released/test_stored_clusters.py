@@ -15,14 +15,15 @@ pytestmark = pytest.mark.integration
 
 
 def correct_quotas(value: Any) -> None:
-    """Apply the one corrected result: since 0.17.0, a withdrawal quota leaves the risk ratio below 95%."""
+    """Apply the one corrected result: a withdrawal quota leaves the risk ratio below 95%, also once the orders fill."""
     if isinstance(value, list):
         for part in value:
             correct_quotas(part)
     if not isinstance(value, dict):
         return
     if "withdraw_quota" in value and value["margin"]:
-        fen = math.floor((value["balance"] - value["margin"] / 0.95) * 100)
+        margin = value["margin"] + value["frozen_margin"]
+        fen = math.floor((value["balance"] - value["frozen_commission"] - margin / 0.95) * 100)
         value["withdraw_quota"] = min(value["withdraw_quota"], max(0, fen) / 100)
     for part in value.values():
         correct_quotas(part)
