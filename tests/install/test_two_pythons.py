@@ -58,8 +58,14 @@ async def test_nodes_on_two_pythons_agree_under_either_leader(older_python: Path
     programs = environment(older_python, tmp_path, "-c", tmp_path / "constraints.txt", *packages, constrained=False)
     cluster = founded_by(last, tmp_path)
     cluster.launches["n3"] = Launch(python=str(programs / "python"), environ=released.environ(last))
+    cluster.launches["n1"] = cluster.launches["n2"] = Launch(environ=released.environ(last))
     async with cluster:
         overview = await cluster.wait_until_ready()
+        for name in ("n1", "n2"):
+            await cluster.stop(name)
+            cluster.launches[name] = Launch()
+            cluster.start(name)
+            overview = await cluster.wait_until_ready()
         urls = [node.api_url for node in cluster.config.nodes]
         async with TrioClient(urls) as admin, TrioClient(urls) as ada, TrioClient(urls) as grace:
             assert cluster.administrator_password is not None

@@ -42,7 +42,7 @@ def examine(path: Path) -> Library | None:
     is_windows = magic[:2] == b"MZ"
     try:
         bits, machine, exports = _read_pe(data) if is_windows else _read_elf(data)
-    except struct.error, LookupError, ValueError:
+    except (struct.error, LookupError, ValueError):
         return Library(path, is_windows, False, False, "", "it mentions CTP, but is damaged or packed")
     if not (sides := _FACTORY.findall(exports)):
         return None

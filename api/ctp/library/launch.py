@@ -87,7 +87,7 @@ def _build_locale(localedef: str, target: Path) -> None:
             subprocess.run(command, capture_output=True, timeout=LOCALEDEF_TIMEOUT_S, check=False)  # noqa: S603
             if (scratch / "result" / "LC_CTYPE").exists():
                 rename(scratch / "result", target)
-        except OSError, subprocess.TimeoutExpired:
+        except (OSError, subprocess.TimeoutExpired):
             pass  # another process has built it, or the program must do without
 
 

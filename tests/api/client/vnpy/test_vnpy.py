@@ -109,8 +109,11 @@ def test_random_templates_see_what_the_backtesters_of_vnpy_show_them(tmp_path: P
 @pytest.mark.slow
 def test_a_live_run_gets_the_bars_of_its_backtest(tmp_path: Path) -> None:
     seeds = os.environ.get("QAEXCHANGE_SEEDS", "0..0")
-    files = "live_bars.py live_templates.py"
-    run_with(BOTH_ENGINES, tmp_path, files, f"QAEXCHANGE_SEEDS={seeds}")
+    run_with(BOTH_ENGINES, tmp_path, "live_bars.py", f"QAEXCHANGE_SEEDS={seeds}")
+
+
+def test_a_template_gets_either_bars_or_ticks_in_a_run(tmp_path: Path) -> None:
+    run_with(BOTH_ENGINES, tmp_path, "live_templates.py")
 
 
 @pytest.mark.slow

@@ -39,7 +39,7 @@ _new: Final = object.__new__
 
 def is_empty(method: Callable[..., object]) -> bool:
     """Return True if a method only returns, as `on_order` does in most templates."""
-    idle = {"RESUME", "NOP", "LOAD_CONST", "RETURN_CONST", "RETURN_VALUE"}
+    idle = {"NOP", *(step.opname for step in dis.get_instructions(lambda: None))}  # each Python has its own
     return hasattr(method, "__code__") and all(step.opname in idle for step in dis.get_instructions(method))
 
 
