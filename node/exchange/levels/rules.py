@@ -226,6 +226,7 @@ class Rules(NamedTuple):
     samples_new_prices: bool = False  # contests check an instrument's holders only if its price has changed
     keeps_settled_margins: bool = False  # a corrected statement's margin uses the rates of its settlement
     closes_await_feed: bool = False  # an entrant's closing order waits through a live market's pause
+    reports_removed_quotes: bool = False  # an auction has an event for the market's orders that it removes
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
 
 
@@ -602,6 +603,7 @@ FIFTEEN: Final = FOURTEEN._replace(
     keeps_settled_margins=True,
     closes_await_feed=True,
     audits_outcomes=True,
+    reports_removed_quotes=True,
 )
 
 LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN, FIFTEEN)

@@ -312,11 +312,16 @@ class Played:
             self.shrink(order, part)
             lots -= part
 
-    def keep_to_quotes(self) -> None:
-        """Remove the market's orders that are better than the source's best prices, such as an auction's lots."""
+    def keep_to_quotes(self) -> bool:
+        """Remove the market's orders that are better than the source's best prices, such as an auction's lots. Return
+        True if there were any.
+        """
+        removed = False
         for side, quote in ((self.bids, self.bid_ticks), (self.asks, self.ask_ticks)):
             for key in [key for key in side.queues if not quote or key > side.direction * quote]:
                 self.remove(side, key, side.lots(key))
+                removed = True
+        return removed
 
     def auction_ticks(self, book_ticks: int) -> int:
         """Return the price of a call auction whose orders alone would give `book_ticks`.

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.exchange.codes import CANCEL_BOTH, CANCEL_MAKER, GFA, GFS, SELF_TRADE
 from node.exchange.contracts.instruments import Instrument
-from node.exchange.events import AuctionMatched, Event
+from node.exchange.events import AuctionMatched, Event, MarketOrdersCleared
 from node.exchange.execution import auction
 from node.exchange.execution.matching import may_cancel_maker
 from node.exchange.execution.orders import Order
@@ -67,7 +67,9 @@ def _trade(state: State, instrument: Instrument, price: int, most: int, events: 
     if instrument.matching_ticks:
         return 0
     if instrument.contested and played is not None:
-        played.keep_to_quotes()
+        has_removed = played.keep_to_quotes()
+        if has_removed and state.rules.reports_removed_quotes:
+            events.append(MarketOrdersCleared(instrument.instrument_id))
     if auction.crossed(instrument.book):  # orders that set the price were removed between two batches
         return match(state, instrument, most, events)
     return expire(state, instrument, GFA, most, events)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from node.exchange import commands, rejects
 from node.exchange.admin.contests import ONE, Status
 from node.exchange.codec import encode_command
-from node.exchange.events import OrderCancelled, TradeExecuted
+from node.exchange.events import MarketOrdersCleared, OrderCancelled, TradeExecuted
 from node.exchange.levels.rules import NEWEST
 from node.exchange.markets.snapshot_orders import next_number
 from node.exchange.trading_day import settlement_prices
@@ -230,6 +230,22 @@ def test_the_lots_that_an_auction_leaves_over_do_not_stay_inside_the_spread(cup:
     cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
     assert fills(cup.place(cup.ada, SELL, 1, 6_990)) == [(6_990, 1)]
     cup.check_snapshot()
+
+
+def test_an_auction_without_trades_reports_the_quotes_that_it_removes(cup: PlayedCup) -> None:
+    """The feeds publish a book only if an event names it."""
+    instrument = cup.instrument
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.AUCTION))
+    cup.quote(6_998, 7_002)
+    cup.do(
+        commands.modification(
+            replace(instrument.terms, limit_up_rate=instrument.terms.limit_up_rate + 10**7), instrument.version
+        )
+    )
+    assert instrument.book.best_ticks(BUY) == 6_998
+    events = cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE))
+    assert not instrument.book.best_ticks(BUY) and not of(TradeExecuted, events)
+    assert (MarketOrdersCleared(CU) in events) == cup.machine.rules.reports_removed_quotes
 
 
 def test_a_month_without_the_market_is_closed_unless_the_contest_names_it(cup: PlayedCup) -> None:
