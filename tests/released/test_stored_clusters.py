@@ -14,19 +14,24 @@ from tests.released import stored_cluster
 pytestmark = pytest.mark.integration
 
 
-def correct_quotas(value: Any) -> None:
-    """Apply the one corrected result: a withdrawal quota leaves the risk ratio below 95%, also once the orders fill."""
+def correct_quotas(value: Any, *, with_orders: bool = False) -> None:
+    """Apply the one corrected result: since 0.17.0, a withdrawal quota leaves the risk ratio below 95%.
+
+    From level 15, it also leaves room for the resting orders.
+    """
     if isinstance(value, list):
         for part in value:
-            correct_quotas(part)
+            correct_quotas(part, with_orders=with_orders)
     if not isinstance(value, dict):
         return
     if "withdraw_quota" in value and value["margin"]:
-        margin = value["margin"] + value["frozen_margin"]
-        fen = math.floor((value["balance"] - value["frozen_commission"] - margin / 0.95) * 100)
+        needed = value["margin"] / 0.95
+        if with_orders:
+            needed += value["frozen_margin"] / 0.95 + value["frozen_commission"]
+        fen = math.floor((value["balance"] - needed) * 100)
         value["withdraw_quota"] = min(value["withdraw_quota"], max(0, fen) / 100)
     for part in value.values():
-        correct_quotas(part)
+        correct_quotas(part, with_orders=with_orders)
 
 
 @pytest.mark.timeout(1800)
@@ -56,4 +61,5 @@ def test_data_of_0_1_0_returns_the_same_responses_before_and_after_the_upgrade(
     monkeypatch.setattr(stored_cluster, "responses", query_and_upgrade)
     found = stored_cluster.open_all(qaexchange, tmp_path, 21_700, passwords)
     assert stored_cluster.differences(expected, found) == []
+    correct_quotas(expected["cluster"], with_orders=True)
     assert stored_cluster.differences(expected["cluster"], *upgraded) == []
