@@ -115,6 +115,7 @@ class SafeHTTPConnection(TrioASGIHTTPConnection):
 
         with suppress(ClientDisconnectedError):  # Quart-Trio would report it as a failure
             await super().handle_request(nursery, request, safe_send)
+        nursery.cancel_scope.cancel()
 
 
 class ApiApp(QuartTrio):

@@ -49,8 +49,8 @@ class CtpFeed:
     def run(self) -> NoReturn:
         """Follow the front until interrupted. CTP reconnects by itself. Raises OperatorError or ClientError."""
         with tempfile.TemporaryDirectory(prefix="qaexchange-follow-") as flow:
-            self._api.connect(self._login.fronts, flow, self)
             try:
+                self._api.connect(self._login.fronts, flow, self)
                 while True:
                     with suppress(queue.Empty):
                         self._handle(*self._events.get(timeout=POLL_S))

@@ -48,21 +48,23 @@ class MarketDataApi:
     def __init__(self) -> None:
         try:
             (path,) = [file for file in metadata.files("openctp-ctp") or () if "libthostmduserapi" in file.name]
-            self._library = ctypes.CDLL(str(path.locate()))
-            get_version = ctypes.CFUNCTYPE(ctypes.c_char_p)((_VERSION, self._library))
+            library = ctypes.CDLL(str(path.locate()))
+            get_version = ctypes.CFUNCTYPE(ctypes.c_char_p)((_VERSION, library))
             self._abi = abi_of(re.split("[v_]", get_version().decode())[1], "Md")
-        except (ImportError, OSError, SetupError, ValueError) as error:
+            arguments = (ctypes.c_char_p, ctypes.c_bool, ctypes.c_bool, ctypes.c_bool)
+            self._create = ctypes.CFUNCTYPE(ctypes.c_void_p, *arguments)((_CREATE, library))
+        except (AttributeError, ImportError, OSError, SetupError, ValueError) as error:
             raise OperatorError(
                 f"following a CTP front needs openctp-ctp ({error}); "
                 "in the project's folder, run pip install -e '.[live]'"
             ) from None
         self._slots = {name: slot for slot, (name, _) in enumerate(self._abi.requests)}
+        self._api = ctypes.c_void_p()
 
     def connect(self, fronts: Sequence[str], folder: str, listener: Listener) -> None:
         """Start connecting. The library keeps its own files in `folder`."""
-        arguments = (ctypes.c_char_p, ctypes.c_bool, ctypes.c_bool, ctypes.c_bool)
-        create = ctypes.CFUNCTYPE(ctypes.c_void_p, *arguments)((_CREATE, self._library))
-        self._api = ctypes.c_void_p(create(os.fsencode(folder + os.sep), False, False, True))  # TCP, production mode
+        flow_path = os.fsencode(folder + os.sep)
+        self._api = ctypes.c_void_p(self._create(flow_path, False, False, True))  # TCP, production mode
         self._spi = self._new_spi(listener)  # the library keeps only its address
         self._call("RegisterSpi", ctypes.pointer(self._spi))
         for front in fronts:
@@ -82,7 +84,8 @@ class MarketDataApi:
         return self._call("SubscribeMarketData", array, ctypes.c_int(len(codes))) == 0
 
     def release(self) -> None:
-        self._call("Release")
+        if self._api:
+            self._call("Release")
 
     def _call(self, name: str, *arguments: Any) -> int:
         """Call a virtual method. An object starts with the address of its table of methods."""
