@@ -12,14 +12,17 @@ from __future__ import annotations
 
 import socket
 import ssl
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from consensus.errors import Fatal
 from consensus.network import protocols
 from consensus.network.handshake import tls_handshake
 from consensus.network.link_errors import LinkRejected
+
+_SPARE_CONTEXT: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 _SCHEME = "qaexchange://"
 
@@ -75,8 +78,18 @@ class LinkSecurity:
             await tls_handshake(secured)
             return secured, _identity(secured)
         except BaseException:
+            clear_openssl_errors()
             secured.close()
             raise
+
+
+def clear_openssl_errors() -> None:
+    """Empty this thread's queue of OpenSSL errors. Call it after a failed write.
+
+    Python leaves that write's error in the queue, and the next read of any other connection would raise it.
+    """
+    with suppress(ssl.SSLError):
+        _SPARE_CONTEXT.set_ciphers("-")  # this fails, and then empties the queue
 
 
 def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final
 
 import trio
@@ -16,6 +17,16 @@ import trio
 RECEIVE_BYTES: Final = 65_536
 _RECORD_BYTES: Final = 16_384
 WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_SPARE_CONTEXT: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+
+
+def clear_openssl_errors() -> None:
+    """Empty this thread's queue of OpenSSL errors. Call it after a failed write.
+
+    Python leaves that write's error in the queue, and the next read of any other connection would raise it.
+    """
+    with suppress(ssl.SSLError):
+        _SPARE_CONTEXT.set_ciphers("-")  # this fails, and then empties the queue
 
 
 class TlsStream(trio.abc.AsyncResource):
@@ -55,6 +66,7 @@ class TlsStream(trio.abc.AsyncResource):
                 except WOULD_BLOCK as error:
                     await tls._readiness(error)
         except BaseException:
+            clear_openssl_errors()
             tls.socket.close()
             raise
 
@@ -121,6 +133,9 @@ class TlsStream(trio.abc.AsyncResource):
                 sent += self.socket.send(memoryview(data)[sent : sent + _RECORD_BYTES])
         except WOULD_BLOCK:
             pass
+        except OSError:
+            clear_openssl_errors()
+            raise
         return sent
 
     async def send_eof(self) -> None:
@@ -151,7 +166,7 @@ class TlsStream(trio.abc.AsyncResource):
         try:
             self.socket.unwrap()
         except (OSError, ValueError):
-            pass  # close_notify was sent; the peer has not replied yet, or is gone
+            clear_openssl_errors()  # close_notify was sent; the peer has not replied yet, or is gone
 
     def _failure(self, error: OSError) -> Exception:
         if self.socket.fileno() == -1:
