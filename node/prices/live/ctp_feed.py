@@ -39,7 +39,9 @@ class CtpFeed:
     """CTP calls back on its own thread. Ticks go straight to the market, and everything else to the thread of `run`."""
 
     def __init__(self, api: MarketDataApi, login: FeedLogin, market: LiveMarket) -> None:
-        self._api, self._login, self._market = api, login, market
+        self._api = api
+        self._login = login
+        self._market = market
         self._events: queue.SimpleQueue[tuple[str, int, str]] = queue.SimpleQueue()
         self._subscribed: set[str] | None = None  # None until it has logged in
         self._log_in_at: float | None = None
