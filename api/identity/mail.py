@@ -19,6 +19,7 @@ import trio
 
 from api.identity import email_addresses
 from api.settings import MailSettings
+from consensus.network.tls_socket import clearing_errors
 
 WAITING_MAX: Final = 1_000  # queued mails, and as many that wait for a retry; further ones are dropped and logged
 TIMEOUT_S: Final = 20.0
@@ -109,13 +110,13 @@ class Mailer:
         settings = self.settings
         if settings.tls == "tls":
             server: smtplib.SMTP = smtplib.SMTP_SSL(
-                settings.host, settings.port, timeout=TIMEOUT_S, context=self._trust()
+                settings.host, settings.port, timeout=TIMEOUT_S, context=clearing_errors(self._trust())
             )
         else:
             server = smtplib.SMTP(settings.host, settings.port, timeout=TIMEOUT_S)
         with closing(server):
             if settings.tls == "starttls":
-                server.starttls(context=self._trust())
+                server.starttls(context=clearing_errors(self._trust()))
             if settings.user:
                 server.login(settings.user, self._password())
             server.send_message(message)

@@ -33,7 +33,7 @@ from consensus.network.handshake import WOULD_BLOCK, HandshakeSlots, readiness
 from consensus.network.link_errors import LinkRejected, RejectionLog, explain, explain_member
 from consensus.network.peer_admission import PeerInfo, PeerRejection
 from consensus.network.system import input_check
-from consensus.network.tls import Identity, LinkSecurity, clear_openssl_errors
+from consensus.network.tls import Identity, LinkSecurity
 from consensus.network.wire import Hello, MalformedFrame, UnknownKind
 from consensus.ports import Member
 from consensus.protocol.peers import Peer
@@ -514,7 +514,6 @@ class _Outgoing:
         except BlockingIOError, ssl.SSLWantWriteError:
             pass  # `write_rest` retries with the same bytes, as TLS requires
         except OSError:
-            clear_openssl_errors()
             self.close()
             return
         self._rest = data[sent:]

@@ -12,17 +12,15 @@ from __future__ import annotations
 
 import socket
 import ssl
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from consensus.errors import Fatal
 from consensus.network import protocols
 from consensus.network.handshake import tls_handshake
 from consensus.network.link_errors import LinkRejected
-
-_SPARE_CONTEXT: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+from consensus.network.tls_socket import clearing_errors
 
 _SCHEME = "qaexchange://"
 
@@ -78,22 +76,12 @@ class LinkSecurity:
             await tls_handshake(secured)
             return secured, _identity(secured)
         except BaseException:
-            clear_openssl_errors()
             secured.close()
             raise
 
 
-def clear_openssl_errors() -> None:
-    """Empty this thread's queue of OpenSSL errors. Call it after a failed write.
-
-    Python leaves that write's error in the queue, and the next read of any other connection would raise it.
-    """
-    with suppress(ssl.SSLError):
-        _SPARE_CONTEXT.set_ciphers("-")  # this fails, and then empties the queue
-
-
 def _context(protocol: int, files: TlsFiles) -> ssl.SSLContext:
-    context = ssl.SSLContext(protocol)
+    context = clearing_errors(ssl.SSLContext(protocol))
     context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # the identity is the URI, which `_identity` reads
     context.verify_mode = ssl.CERT_REQUIRED

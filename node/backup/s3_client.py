@@ -15,6 +15,7 @@ from botocore.httpsession import URLLib3Session
 from botocore.parsers import ResponseParserError
 from botocore.utils import get_environ_proxies
 
+from consensus.network.tls_socket import clearing_errors
 from node.backup.s3_keys import Keys, new_session
 
 TIMEOUT_S: Final = 60.0  # without any data transferred
@@ -65,7 +66,7 @@ class _Transport(URLLib3Session):
         self._has_answered = False
 
     def _get_ssl_context(self) -> ssl.SSLContext:
-        return ssl.create_default_context()
+        return clearing_errors(ssl.create_default_context())
 
     def _setup_ssl_cert(self, conn: Any, url: str, verify: object) -> None:
         conn.cert_reqs = "CERT_REQUIRED"  # without adding certifi's CAs

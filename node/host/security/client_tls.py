@@ -8,6 +8,7 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
+from consensus.network.tls_socket import clearing_errors
 from node.host.config.loader import AUTHORITY, ClusterConfig
 from node.host.errors import SecretsError
 from node.host.security import private_files
@@ -19,10 +20,10 @@ def trust(config: ClusterConfig) -> ssl.SSLContext:
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # trusts no CA: cheap to create, and safe if used by mistake
     path = authority(config)
     if path is None:
-        return ssl.create_default_context()
+        return clearing_errors(ssl.create_default_context())
     data = private_files.read(path, "copy it from a machine of the cluster; it is not secret", private=False)
     try:
-        return ssl.create_default_context(cadata=data.decode("ascii"))
+        return clearing_errors(ssl.create_default_context(cadata=data.decode("ascii")))
     except (ssl.SSLError, ValueError) as error:
         raise SecretsError(
             f"{path}: contains no PEM certificate ({error}); it must hold the CA that clients trust"

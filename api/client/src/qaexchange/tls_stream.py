@@ -9,24 +9,15 @@ from __future__ import annotations
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from typing import Final
 
 import trio
 
+from qaexchange.tls_errors import clear_openssl_errors
+
 RECEIVE_BYTES: Final = 65_536
 _RECORD_BYTES: Final = 16_384
 WOULD_BLOCK: Final = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
-_SPARE_CONTEXT: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-
-
-def clear_openssl_errors() -> None:
-    """Empty this thread's queue of OpenSSL errors. Call it after a failed write.
-
-    Python leaves that write's error in the queue, and the next read of any other connection would raise it.
-    """
-    with suppress(ssl.SSLError):
-        _SPARE_CONTEXT.set_ciphers("-")  # this fails, and then empties the queue
 
 
 class TlsStream(trio.abc.AsyncResource):

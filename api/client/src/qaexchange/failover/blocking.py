@@ -24,6 +24,7 @@ from qaexchange import attempts
 from qaexchange.failover.inquiry import Inquiry
 from qaexchange.retry import Outcome, Pause, Target
 from qaexchange.route import Route
+from qaexchange.tls_errors import clear_openssl_errors
 
 SLICE_S: Final = 0.02
 
@@ -121,7 +122,11 @@ class _Stream(httpcore.NetworkStream):
             watch.check(httpcore.ReadTimeout)
 
     def write(self, buffer: bytes, timeout: float | None = None) -> None:
-        self._stream.write(buffer, timeout)
+        try:
+            self._stream.write(buffer, timeout)
+        except httpcore.WriteError:
+            clear_openssl_errors()
+            raise
 
     def close(self) -> None:
         self._stream.close()
