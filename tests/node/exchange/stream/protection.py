@@ -26,7 +26,7 @@ def _may_end(stop: Conditional, command: commands.Command, happened: list[events
     if stop.state == ConditionalState.EXPIRED or stop.instrument.status >= InstrumentStatus.DELISTED:
         return True
     if stop.state == ConditionalState.CANCELLED and (
-        isinstance(command, CANCELS) or account.entrant or account.retired
+        isinstance(command, CANCELS) or account.entrant or account.retired or account.user.is_stopped
     ):
         return True  # by its owner, an administrator, or the end of a contest
     own = [one for one in happened if getattr(one, "account_id", "") == account.account_id]
