@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from api.schemas.trading import Body, Id, Text, Units
+from api.schemas.trading import Body, Id, LogIndex, Text, Units
 from node.exchange.texts import REASON_MAX
 
 
@@ -37,6 +37,7 @@ class AdjustCash(Correction, frozen=True, kw_only=True):
     account_id: Id
     amount: Units  # Yuan to credit, or to debit if negative.
     corrects: Annotated[int, Meta(ge=1, le=2**53)] | None = None  # The `log_index` of the mistake, for the record.
+    unless_equal_after: LogIndex | None = None  # Reject this payment if an equal one has a later `log_index`.
 
 
 class Relist(Correction, frozen=True, kw_only=True):

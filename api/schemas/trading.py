@@ -37,6 +37,7 @@ Number = Id | Annotated[int, Meta(ge=1, le=2**53)]  # an id like O0000000042, or
 # 2026-12-21 (as the API returns it), 20261221 (as the history does) or 2026/12/21
 Day = Annotated[str, Meta(pattern=DAY_PATTERN)] | Annotated[int, Meta(ge=1000_01_01, le=9999_12_31)]
 Nanoseconds = Annotated[int, Meta(ge=0, le=INT64_MAX)]
+LogIndex = Annotated[int, Meta(ge=0, le=2**53)]
 
 Direction = Literal["BUY", "SELL"]
 Offset = Literal["OPEN", "CLOSE", "CLOSETODAY", "CLOSEYESTERDAY"]
@@ -160,6 +161,7 @@ class MoveFunds(Body, frozen=True, kw_only=True):
     user_id: Id | None = None  # A user who has exactly one account, in place of `account_id`.
     amount: Units  # Yuan, above 0.
     request_id: Text = ""
+    unless_equal_after: LogIndex | None = None  # Reject this payment if an equal one has a later `log_index`.
 
 
 class BankTransfer(Body, frozen=True, kw_only=True):
@@ -175,6 +177,7 @@ class BankTransfer(Body, frozen=True, kw_only=True):
     bank_password: Text = ""  # Deprecated: it is ignored.
     future_password: Text = ""  # Deprecated: it is ignored.
     request_id: Text = ""
+    unless_equal_after: LogIndex | None = None  # Reject this payment if an equal one has a later `log_index`.
 
 
 # Orders

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from node.exchange.commands import AnyCommand, Command
+from node.exchange.commands import AnyCommand, Command, PaymentCondition
 from node.exchange.events import AnyEvent, Event
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -31,13 +31,17 @@ class CodecError(ValueError):
 
 
 def encode_command(command: Command) -> bytes:
+    if isinstance(command, PaymentCondition) and command.unless_equal_after is None:
+        return _encode((command.__struct_config__.tag, *msgspec.structs.astuple(command)[:-1]))
     return _encode(command)
 
 
 def request_bytes(command: Command, raw: bytes) -> bytes:
     """Return the encoding of a command that is compared to recognise a retry. It omits the client's address (`origin`),
-    because a retry may come from another address.
+    because a retry may come from another address, and a payment's condition, which a retry may have read anew.
     """
+    if isinstance(command, PaymentCondition) and command.unless_equal_after is not None:
+        return encode_command(msgspec.structs.replace(command, origin="", unless_equal_after=None))
     return encode_command(msgspec.structs.replace(command, origin="")) if getattr(command, "origin", "") else raw
 
 

@@ -163,7 +163,13 @@ class SetPositionLimit(Command, frozen=True, tag=13):
     origin: str = ""
 
 
-class Deposit(Command, frozen=True, tag=14):
+class PaymentCondition(Command, frozen=True, kw_only=True):
+    """The field that payments have from rules level 15 on. `encode_command` omits it unless it is set."""
+
+    unless_equal_after: int | None = None  # reject the payment if an equal one has a later log index
+
+
+class Deposit(PaymentCondition, frozen=True, tag=14):
     """Deposit money into an account. `bank` names the bank of a transfer and is empty for a manual deposit."""
 
     account_id: str
@@ -175,7 +181,7 @@ class Deposit(Command, frozen=True, tag=14):
     origin: str = ""
 
 
-class Withdraw(Command, frozen=True, tag=15):
+class Withdraw(PaymentCondition, frozen=True, tag=15):
     """Withdraw money from an account, up to its withdrawal quota (RULES.md, withdrawable)."""
 
     account_id: str
@@ -1183,7 +1189,7 @@ class CancelByAdministrator(Command, frozen=True, tag=65):
     origin: str = ""
 
 
-class AdjustCash(Command, frozen=True, tag=66):
+class AdjustCash(PaymentCondition, frozen=True, tag=66):
     """Credit an account, or debit it if the amount is negative. A debit may create a debt."""
 
     account_id: str

@@ -492,6 +492,7 @@ class Recorder:
             return
         fields = msgspec.structs.asdict(command)
         actor, origin = fields.pop("by", ""), fields.pop("origin", "")
+        fields.pop("unless_equal_after", None)
         for secret in SECRETS:
             fields.pop(secret, None)
         if type(command) is commands.ImportBars:

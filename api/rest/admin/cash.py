@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from msgspec.structs import replace
+
 from api.commands import cash_before_upgrade, liquidation_warnings
 from api.commands.repeated_adjustments import about_earlier_adjustment
 from api.rest.admin.instruments import warned
@@ -19,8 +21,10 @@ async def move_cash(
     """Submit a deposit, withdrawal or adjustment. If `submit` only previews it, the preview gets the warning."""
     assert isinstance(command, Payment)
     machine = call.context.machine
+    command = replace(command, unless_equal_after=call.body.unless_equal_after)
     with exchange_checks(machine):
         cash_before_upgrade.check(machine, command)
+    command = cash_before_upgrade.for_level(machine, command)
     warnings = liquidation_warnings.about_cash(machine, command)
     result = await submit(call, command)
     if result.data.get("repeated"):

@@ -154,6 +154,7 @@ def cancel_planned(state: State, plan: CancelledByAdministrator, events: list[Ev
 def plan_adjustment(state: State, command: AdjustCash) -> CashAdjusted:
     check_reason(command.reason)
     account, amount, words = _open_account(state, command.account_id), command.amount_units, state.rules.words
+    duplicate_payments.check_condition(state, account, command)  # for a preview
     duplicate_payments.check(state, account, command)
     if not (state.rules.fair_contests and contest_results.correctable(state, account.account_id)):
         contest = None if account.entrant is None else account.entrant.contest
@@ -196,7 +197,9 @@ def plan_adjustment(state: State, command: AdjustCash) -> CashAdjusted:
 
 def adjust_cash(state: State, command: AdjustCash, raw: bytes, events: list[Event]) -> None:
     """Credit or debit an account on an administrator's request, ignoring freezes and the limit on withdrawals."""
-    with _once(state, command, raw, events) as request:
+    once = _once(state, command, raw, events)
+    duplicate_payments.check_condition(state, state.accounts[command.account_id], command)
+    with once as request:
         if request.repeated:
             return
         plan = plan_adjustment(state, command)

@@ -238,6 +238,7 @@ def set_position_limit(state: State, command: SetPositionLimit, raw: bytes, even
 
 def deposit(state: State, command: Deposit, raw: bytes, events: list[Event]) -> None:
     account = state.account(command.account_id)
+    duplicate_payments.check_condition(state, account, command)
     with _once(state, account, command, raw, events) as request:
         if request.repeated:
             return
@@ -262,6 +263,7 @@ def deposit(state: State, command: Deposit, raw: bytes, events: list[Event]) -> 
 
 def withdraw(state: State, command: Withdraw, raw: bytes, events: list[Event]) -> None:
     account = state.account(command.account_id)
+    duplicate_payments.check_condition(state, account, command)
     with _once(state, account, command, raw, events) as request:
         if request.repeated:
             return

@@ -1,7 +1,10 @@
-"""Rejects a payment that another administrator has already booked (RULES.md, at-most-once).
+"""Rejects a payment that somebody has already booked (RULES.md, at-most-once).
+
+Two payments are equal if they move the same amount in the same direction on the same account.
 
 Each administrator has their own idempotency keys, so a colleague's copy of a request is not a retry. It is a duplicate
-if the colleague's key is still stored, and moved the same amount in the same direction on the same account.
+if the colleague's key is still stored, and booked an equal payment. Whatever its key, a payment can also name the log
+index up to which its sender has seen the account's payments.
 """
 
 from __future__ import annotations
@@ -25,6 +28,30 @@ Payment = Deposit | Withdraw | AdjustCash
 def credit_of(payment: Payment) -> int:
     """Return the money units that a payment adds to its account. A debit is negative."""
     return -payment.amount_units if isinstance(payment, Withdraw) else payment.amount_units
+
+
+def check_condition(state: State, account: Account, payment: Payment) -> None:
+    """Raise Refused if an equal payment was booked after `unless_equal_after`, unless this request is its retry.
+
+    Call it before the request's key is used, so that the sender can confirm the payment under the same key.
+    """
+    after = payment.unless_equal_after
+    if after is None or is_retry(state, account, payment):
+        return
+    for flow in newest_first(account):
+        if flow.index <= after:
+            return
+        if signed_amount(flow.moved) == credit_of(payment):
+            message = Message("payment_equal_booked", account_id=account.account_id, index=flow.index, after=after)
+            raise Refused(rejects.EQUAL_PAYMENT_BOOKED, message)
+
+
+def is_retry(state: State, account: Account, payment: Payment) -> bool:
+    """Return True if the sender has already used the payment's key."""
+    keys, key = key_scope(
+        state, account.requests, payment.request_id, account.account_id, payment.by, account.user.user_id
+    )
+    return keys.get(key) is not None
 
 
 def check(state: State, account: Account, payment: Payment) -> None:

@@ -936,6 +936,12 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "{index}; a second payment needs another request_id",
         "{username} 已用编号 {request_id!r} 为 {account_id} 记入这笔金额（日志序号 {index}），另一笔款项请使用新的编号",
     ),
+    "payment_equal_booked": (
+        "an equal payment was booked for {account_id} at log index {index}, after unless_equal_after {after}; to book "
+        "a second one, set unless_equal_after to {index}",
+        "{account_id} 已在日志序号 {index} 入账一笔相同款项，晚于 `unless_equal_after` {after}；如需再入账一笔，"
+        "请将 `unless_equal_after` 设为 {index}",
+    ),
     "phase_unknown": (
         "phase must be between {least} and {most}, got {phase}",
         "交易状态须在 {least} 至 {most} 之间，实际为 {phase}",

@@ -181,15 +181,9 @@ def test_a_payment_with_a_reference_is_checked_too(open_page, market):
     assert balance(http, account) == 11_000
 
 
-@pytest.mark.parametrize(
-    ("reference", "agree", "question", "result", "total"),
-    [
-        ("", False, "Book it again?", BOOKED, 1_700),
-        ("", True, "Book it again?", "Done", 2_400),
-        ("slip-4", True, "reverse one.", "Done", 2_400),
-    ],
-)
-def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, reference, agree, question, result, total):
+@pytest.mark.parametrize("reference", ["", "slip-4"])
+@pytest.mark.parametrize(("agree", "result", "total"), [(False, BOOKED, 1_700), (True, "Done", 2_400)])
+def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, reference, agree, result, total):
     _, http, account = market.trader(1_000)
     name, colleague, _ = market.trader()
     user_id = call(colleague, "GET", "/api/auth/me")["user_id"]
@@ -206,7 +200,7 @@ def test_a_colleagues_payment_is_noticed_after_the_check(open_page, market, refe
         held[0].continue_()
     expect(output).to_contain_text(result)
     assert (balance(http, account), len(questions)) == (total, 1)
-    assert questions[0].endswith(question)
+    assert questions[0].endswith("Book it again?")
 
 
 def test_an_account_with_many_payments_gets_each_equal_one(open_page, market):

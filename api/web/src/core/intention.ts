@@ -19,8 +19,8 @@ interface OrderOptions {
 }
 
 interface PaymentOptions {
-  key: string // for a request that is not a retry
-  confirmedAfter: number | undefined // the log index of the equal payment that the user has confirmed
+  unless_equal_after: number // the exchange rejects the payment if an equal one has a later log index
+  isConfirmed: boolean // the user has just been asked about equal payments
 }
 
 const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next
@@ -57,15 +57,11 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
 
 const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
 
-/**
- * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
- * An attempt that was sent after that payment keeps its key, because it may still be executed.
- */
-export function forgetAttempts(path: string, body: object, log_index: number): void {
+/** Forget a request's unanswered attempts, so that the next one gets a new key. */
+export function forgetAttempts(path: string, body: object): void {
   const checksum = requestChecksum(path, body)
-  const isSettled = (attempt?: Attempt) => attempt?.checksum === checksum && attempt.confirmedAfter !== log_index
-  if (isSettled(tabAttempts.get(checksum))) tabAttempts.delete(checksum)
-  for (const attempt of storedAttempts().filter(isSettled)) removeAttempt(attempt)
+  tabAttempts.delete(checksum)
+  for (const attempt of storedAttempts()) if (attempt.checksum === checksum) removeAttempt(attempt)
 }
 
 /** Return the result line of a write: "Done", unless the response says that it is a repeat. */
@@ -81,16 +77,15 @@ export async function withKey<T>(
   body: object,
   send: (key: string) => Promise<T>,
   order?: OrderOptions,
-  payment?: PaymentOptions,
+  isConfirmed = false,
 ): Promise<T> {
-  const { key = newId(), confirmedAfter } = payment ?? {}
   const checksum = requestChecksum(path, body)
   const topic = checksumOf(order?.topic ?? [path, (body as { account_id?: string }).account_id])
   const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
-  if (!isResend && confirmedAfter === undefined)
+  if (!isResend && !isConfirmed)
     confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
-  const attempt = isResend ? same : { topic, checksum, key, time_ms: Date.now(), confirmedAfter }
+  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now() }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)
   const login = logins
@@ -117,17 +112,18 @@ export async function withKey<T>(
 /** Send a write that must not be executed twice. Its `request_id`, if any, is a payment's reference. */
 export function callOnce<T>(path: string, body: object, payment?: PaymentOptions): Promise<T> {
   const reference = (body as { request_id?: string }).request_id
+  const request = { ...body, unless_equal_after: payment?.unless_equal_after }
   const send = async (key: string) => {
-    if (!reference) return call<T>('POST', path, { ...body, request_id: key })
+    if (!reference) return call<T>('POST', path, { ...request, request_id: key })
     if (unansweredKeys.has(key)) unansweredKeys.add(reference)
     else unansweredKeys.delete(reference) // it was unanswered for another request, if at all
-    return call<T>('POST', path, body).catch((error: unknown) => {
+    return call<T>('POST', path, request).catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error
       if (error.body.name === 'REQUEST_ID_REUSED') throw new Error(t('referenceUsed', reference))
       throw error.body.details.repeated ? new Error(t('referenceRejected', reference, error.message)) : error
     })
   }
-  return withKey(path, body, send, undefined, payment)
+  return withKey(path, body, send, undefined, payment?.isConfirmed)
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

@@ -97,10 +97,6 @@ export const TEXTS = {
   equalPayment: ['账户 {0} 已于 {3} 入账一笔{1} {2}。', '{0}: a payment of {2} ({1}) was already booked at {3}.'],
   bookAgain: ['{0}确定再入账一笔？', '{0} Book it again?'],
   notBookedAgain: ['{0}本次未发送。', '{0} Nothing was sent now.'],
-  paymentRace: [
-    '{0}其中一笔是您的，其余是他人同时入账的。如为同一笔款项，请冲正。',
-    '{0} One is yours, and somebody else booked the other meanwhile. If they are the same payment, reverse one.',
-  ],
   paymentUnchecked: [
     '无法核对资金流水，本次未发送。{0}',
     'The transactions could not be checked, so nothing was sent now. {0}',

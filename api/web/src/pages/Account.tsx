@@ -47,10 +47,10 @@ export default function Account() {
     (path: string) =>
     async ({ amount, direction, ...others }: Values) => {
       if (Number(amount) <= 0) throw new Error(t('amountNotPositive'))
-      if (path === 'deposit' || direction === 'bank_in') checkDeposit(Number(amount))
+      const isCredit = path === 'deposit' || direction === 'bank_in'
+      if (isCredit) checkDeposit(Number(amount))
       const body = { ...others, account_id: id, amount: direction === 'bank_out' ? -Number(amount) : amount }
-      const kind = (direction ?? path) as Flow['transaction_type']
-      const payment = { account_id: id!, transaction_type: kind, amount: Number(amount) }
+      const payment = { account_id: id!, credit: isCredit ? Number(amount) : -Number(amount) }
       const moved = await pay<{ balance?: number | null; repeated?: boolean }>(`/api/account/${path}`, body, payment)
       refetch()
       await reload()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from api.commands.cash_before_upgrade import for_level
 from node.exchange.commands import AdvanceClock, Deposit, PlaceOrder, RaiseRules
-from node.exchange.levels.rules import FOURTEEN
+from node.exchange.levels.rules import FIFTEEN, FOURTEEN
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, YUAN, client, exchange
 from tests.api.rest.admin.test_liquidation_warnings import FREE, QUOTA
@@ -44,3 +45,29 @@ async def test_a_colleagues_payment_is_not_booked_again(office):
     body = {"account_id": office.thin, "amount": 500, "request_id": "wire-1"}
     assert (await office.post("/admin/deposit", json=body)).json()["error"]["name"] == "PAYMENT_ALREADY_BOOKED"
     await data(office.post("/admin/deposit", json=body | {"amount": 501}))
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+@pytest.mark.parametrize("path", ["/admin/deposit", "/admin/withdraw", "/admin/corrections/cash"])
+async def test_a_payment_that_missed_an_equal_one_is_rejected_and_can_be_confirmed(office, path, is_upgraded):
+    if is_upgraded:
+        await office.node.apply(RaiseRules(FIFTEEN.level))
+    body = {"account_id": office.thin, "amount": 500} | ({"reason": "typo"} if "corrections" in path else {})
+    body["unless_equal_after"] = (await data(office.get("/api/time")))["applied_index"]
+    await data(office.post(path, json=body))
+
+    body["request_id"] = "wire-2"
+    reply = await office.post(path, json=body)
+    assert (reply.status_code, reply.json()["error"]["name"]) == (409, "EQUAL_PAYMENT_BOOKED")
+    flows = await data(office.get(f"/api/account/{office.thin}/transactions"))
+    body["unless_equal_after"] = flows["records"][0]["log_index"]
+    assert not (await data(office.post(path, json=body))).get("repeated")
+    assert (await data(office.post(path, json=body)))["repeated"]
+    assert len(office.node.machine.accounts[office.thin].flows) == flows["total"] + 1
+
+
+async def test_a_condition_is_not_logged_while_older_nodes_could_not_decode_it(office):
+    payment = Deposit(office.thin, YUAN, unless_equal_after=7)
+    assert for_level(office.node.machine, payment) == Deposit(office.thin, YUAN)
+    await office.node.apply(RaiseRules(FIFTEEN.level))
+    assert for_level(office.node.machine, payment) == payment

@@ -5,13 +5,16 @@ from __future__ import annotations
 import random
 
 import pytest
+from msgspec.structs import replace
 
 from node.exchange import commands, invariants, rejects
+from node.exchange.codec import decode_command, encode_command
 from node.exchange.machine import Machine
 from node.exchange.types import FUNDS_FLOWS_KEPT, Role
 from tests.node.exchange.driver import YUAN, Driver, outcome
 
 REUSED, BOOKED = rejects.REQUEST_ID_REUSED.code, rejects.PAYMENT_ALREADY_BOOKED.code
+EQUAL = rejects.EQUAL_PAYMENT_BOOKED.code
 
 
 class Office(Driver):
@@ -52,6 +55,45 @@ def test_each_payment_is_booked_once_whoever_sends_it(seed):
             office.machine = Machine.restore(office.machine.snapshot())
     assert duplicates >= 5
     invariants.check(office.machine)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_condition_rejects_exactly_the_payments_that_missed_an_equal_one(seed):
+    rng, office = random.Random(seed), Office()
+    booked, unanswered, results = [], [], set()
+    for number in range(150):
+        by, credit = rng.choice((*office.admins, office.owner)), rng.choice((5, -5, 7)) * YUAN
+        key = rng.choice(("", f"wire-{number}"))
+        if by != office.owner and rng.random() < 0.3:
+            payment = commands.AdjustCash(office.hers, credit, "typo", 0, key, by)
+        else:
+            kind = commands.Deposit if credit > 0 else commands.Withdraw
+            payment = kind(office.hers, abs(credit), key, rng.choice(("", "ICBC")), by=by)
+        if unanswered and rng.random() < 0.3:  # a rejection leaves the key free
+            payment, credit = unanswered.pop()
+        seen = max(0, office.machine.index - rng.randrange(8))
+        has_missed_one = any(index > seen and amount == credit for index, amount in booked)
+        result = outcome(office.do(replace(payment, unless_equal_after=seen)))
+        assert result == (EQUAL if has_missed_one else 0)
+        results.add(result)
+        if has_missed_one:
+            unanswered.append((payment, credit))
+        else:
+            booked.append((office.machine.index, credit))
+        if not has_missed_one and payment.request_id:  # a retry gets the first result, whatever its condition
+            assert not outcome(office.do(replace(payment, unless_equal_after=rng.choice((None, 0, seen)))))
+        assert office.machine.accounts[office.hers].balance() == 1_000 * YUAN + sum(amount for _, amount in booked)
+        if rng.random() < 0.1:
+            office.machine = Machine.restore(office.machine.snapshot())
+    assert results == {0, EQUAL}
+    invariants.check(office.machine)
+
+
+def test_only_a_condition_changes_the_bytes_of_a_payment():
+    payment = commands.Deposit("A", 5)
+    assert encode_command(payment) == b"\x98\x0e\xa1A\x05" + b"\xa0" * 5
+    conditional = replace(payment, unless_equal_after=0)
+    assert decode_command(encode_command(conditional)) == conditional
 
 
 def test_a_payment_is_recognised_after_many_others_and_a_change_of_role():

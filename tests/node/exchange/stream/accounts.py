@@ -19,7 +19,10 @@ def about_accounts(rng: random.Random, machine: Machine, kind: type, account: Ac
     account_id, user_id = account.account_id, rng.choice(list(machine.users))
     request_id = rng.choice(("", str(rng.randint(0, 9))))
     if kind is commands.Deposit:
-        return commands.Deposit(account_id, rng.choice((1, 10**9, 10**11)), request_id, rng.choice(("", "ICBC")))
+        amount, bank = rng.choice((1, 10**9, 10**11)), rng.choice(("", "ICBC"))
+        has_condition = machine.rules.books_payments_once and machine.index % 3 == 0
+        seen = machine.index // 2 if has_condition else None
+        return commands.Deposit(account_id, amount, request_id, bank, unless_equal_after=seen)
     if kind is commands.Withdraw:
         amount = rng.choice((rng.randint(1, 10**9), max(1, account.withdrawable() // rng.choice((1, 4)))))
         return commands.Withdraw(account_id, amount, request_id, rng.choice(("", "ICBC")))

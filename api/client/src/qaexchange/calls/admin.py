@@ -237,6 +237,7 @@ class AdminCalls:
         bank: str | None = None,
         remark: str | None = None,
         request_id: str | None = None,
+        unless_equal_after: int | None = None,
     ) -> m.Receipt:
         """Deposit money into any user's account."""
 
@@ -249,6 +250,7 @@ class AdminCalls:
         bank: str | None = None,
         remark: str | None = None,
         request_id: str | None = None,
+        unless_equal_after: int | None = None,
     ) -> m.Receipt:
         """Withdraw money from any user's account."""
 
@@ -738,6 +740,7 @@ class AdminCalls:
         corrects: int | None = None,
         dry_run: bool = False,
         request_id: str | None = None,
+        unless_equal_after: int | None = None,
     ) -> corrections.CashAdjusted:
         """Credit an account, or debit it if `amount` is negative.
 

@@ -121,15 +121,27 @@ class TradingCalls:
         """Return an account's funds."""
 
     @write("POST", "/api/account/deposit")
-    def deposit(self, account_id: str, amount: m.Amount, *, request_id: str | None = None) -> m.Receipt:
+    def deposit(
+        self, account_id: str, amount: m.Amount, *, request_id: str | None = None, unless_equal_after: int | None = None
+    ) -> m.Receipt:
         """Deposit money into an account."""
 
     @write("POST", "/api/account/withdraw")
-    def withdraw(self, account_id: str, amount: m.Amount, *, request_id: str | None = None) -> m.Receipt:
+    def withdraw(
+        self, account_id: str, amount: m.Amount, *, request_id: str | None = None, unless_equal_after: int | None = None
+    ) -> m.Receipt:
         """Withdraw money from an account, up to its `withdraw_quota`."""
 
     @write("POST", "/api/account/transfer")
-    def transfer(self, account_id: str, bank_id: str, amount: m.Amount, *, request_id: str | None = None) -> m.Receipt:
+    def transfer(
+        self,
+        account_id: str,
+        bank_id: str,
+        amount: m.Amount,
+        *,
+        request_id: str | None = None,
+        unless_equal_after: int | None = None,
+    ) -> m.Receipt:
         """Transfer money from a bank (positive amount) or to it (negative amount)."""
 
     @get("/api/account/<account_id>/banks", part="banks")

@@ -154,7 +154,7 @@ function One({ id }: { id: string }) {
   const funds = (kind: 'deposit' | 'withdraw') => async (values: Values) => {
     const amount = Number(values.amount)
     if (kind === 'deposit') checkDeposit(amount)
-    const payment = { account_id: id, transaction_type: kind, amount }
+    const payment = { account_id: id, credit: kind === 'deposit' ? amount : -amount }
     const result = await pay<{ repeated?: boolean }>(`/admin/${kind}`, { ...values, account_id: id }, payment)
     refetch()
     return `${resultText(result)}: ${exactMoney(amount)}`

@@ -72,8 +72,7 @@ const KINDS: Kind[] = [
       { name: 'corrects', label: 'correctsEntry', type: 'number', optional: true },
       { name: 'request_id', label: 'cashReference', optional: true },
     ],
-    send: (path, body, { account_id, amount }: CashAdjusted) =>
-      pay(path, body, { account_id, transaction_type: amount < 0 ? 'withdraw' : 'deposit', amount: Math.abs(amount) }),
+    send: (path, body, { account_id, amount }: CashAdjusted) => pay(path, body, { account_id, credit: amount }),
     show: (r: CashAdjusted) => (
       <Pairs
         of={[
