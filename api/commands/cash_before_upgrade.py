@@ -22,8 +22,8 @@ def check(machine: Machine, payment: Payment) -> None:
         return
     if not machine.rules.books_payments_once:
         duplicate_payments.check_condition(machine, account, payment)
-    if not machine.rules.books_payments_once and duplicate_payments.is_administrators(machine, account, payment):
-        duplicate_payments.check_among(machine, account, payment, duplicate_payments.administrators(machine))
+        if duplicate_payments.is_administrators(machine, account, payment):
+            duplicate_payments.check_among(machine, account, payment, duplicate_payments.administrators(machine))
     if not machine.rules.enforces_quota and isinstance(payment, Withdraw) and account.margin:
         quota = account_figures(account).withdraw_quota
         if quota < payment.amount_units <= account.withdrawable():  # the exchange itself rejects more

@@ -294,13 +294,12 @@ async def elections(call: Call) -> Result:
 
 
 async def time(call: Call) -> Result:
-    """Get the current time, and the time and index of the last applied log entry.
+    """Get the current time and the time of the last applied log entry.
 
     If this node's clock is wrong, the time comes from the clocks of the majority of nodes.
     """
-    machine = call.context.machine
-    now_ns = call.context.replica.time_ns()
-    return Result({"time_ns": now_ns, "state_time_ns": machine.time_ns, "applied_index": machine.index})
+    context = call.context
+    return Result({"time_ns": context.replica.time_ns(), "state_time_ns": context.machine.time_ns})
 
 
 async def errors(call: Call) -> Result:

@@ -199,7 +199,7 @@ def _with_key(part: Any, key: str) -> Any:
 
 def _given_fields(value: Any) -> Any:
     """Convert a parsed body to plain values, without defaults and passwords. The log keeps the key, and a fast digest
-    of a password could be used to guess it.
+    of a password could be used to guess it. A payment's condition is left out too, because a retry may read it anew.
     """
     if isinstance(value, list):
         return list(map(_given_fields, value))
@@ -207,6 +207,7 @@ def _given_fields(value: Any) -> Any:
         return value
     defaults = _defaults(type(value))
     given = {name: getattr(value, name) for name in defaults if not name.endswith("password")}
+    given.pop("unless_equal_after", None)
     return {name: _given_fields(item) for name, item in given.items() if item != defaults[name]}
 
 

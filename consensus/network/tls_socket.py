@@ -26,6 +26,8 @@ class _TlsSocket(ssl.SSLSocket):
     def send(self, data: Buffer, flags: int = 0) -> int:  # `sendall` calls this too
         try:
             return super().send(data, flags)
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
+            raise
         except OSError:
             _clear_openssl_errors()
             raise
@@ -33,6 +35,8 @@ class _TlsSocket(ssl.SSLSocket):
     def do_handshake(self, block: bool = False) -> None:
         try:
             super().do_handshake(block)
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
+            raise
         except OSError:
             _clear_openssl_errors()
             raise

@@ -206,9 +206,7 @@ CORRECTION_REFUSED: Final = Reject(
 PAYMENT_ALREADY_BOOKED: Final = Reject(
     6022, "PAYMENT_ALREADY_BOOKED", "another administrator has booked this payment", "该款项已由其他管理员入账"
 )
-EQUAL_PAYMENT_BOOKED: Final = Reject(
-    6023, "EQUAL_PAYMENT_BOOKED", "an equal payment has been booked meanwhile", "其间已有一笔相同款项入账"
-)
+EQUAL_PAYMENT_BOOKED: Final = Reject(6023, "EQUAL_PAYMENT_BOOKED", "the payment may be a duplicate", "该款项可能重复")
 TRADE_NOT_FOUND: Final = Reject(6030, "TRADE_NOT_FOUND", "no such trade on the open trading day", "当前交易日无此成交")
 TRADE_ALREADY_BUSTED: Final = Reject(6031, "TRADE_ALREADY_BUSTED", "the trade was already busted", "该成交已被取消")
 BUSTED_LOTS_CLOSED: Final = Reject(

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from api.commands import cash_before_upgrade, liquidation_warnings
 from api.commands.repeated_adjustments import about_earlier_adjustment
+from api.errors import Malformed
 from api.rest.admin.instruments import warned
 from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result
@@ -21,7 +22,7 @@ async def move_cash(
     """Submit a deposit, withdrawal or adjustment. If `submit` only previews it, the preview gets the warning."""
     assert isinstance(command, Payment)
     machine = call.context.machine
-    command = replace(command, unless_equal_after=call.body.unless_equal_after)
+    command = replace(command, unless_equal_after=_condition(call))
     with exchange_checks(machine):
         cash_before_upgrade.check(machine, command)
     command = cash_before_upgrade.for_level(machine, command)
@@ -33,3 +34,12 @@ async def move_cash(
         warnings.append(late)
     log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
     return warned(result, *warnings, about_earlier_adjustment(machine, command, log_index))
+
+
+def _condition(call: Call) -> int | None:
+    """Return the request's `unless_equal_after`. Raises Malformed for a future index, which would protect nothing."""
+    after: int | None = call.body.unless_equal_after
+    newest = call.context.machine.index
+    if after is not None and after > newest:
+        raise Malformed(f"unless_equal_after must be a log index between 0 and {newest}, got {after}")
+    return after

@@ -29,8 +29,9 @@ from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.funds import risk_monitor
 from node.exchange.funds.ledger import Account
+from node.exchange.levels.frozen_texts import FROZEN_TEXTS
 from node.exchange.machine import Machine
-from node.exchange.messages import Message
+from node.exchange.messages import Message, encode
 from node.exchange.trading_day import scheduled_terms, sessions, settlement
 from node.exchange.trading_day.mark_to_market import end_reason
 from node.views.messages.render import english
@@ -45,7 +46,9 @@ def exchange_checks(machine: Machine) -> Iterator[None]:
     try:
         yield
     except rejects.Refused as refused:
-        raise Refused(refused.reject, machine.rules.words.record(refused.message)) from None
+        message = refused.message
+        record = machine.rules.words.record if message.code in FROZEN_TEXTS else encode  # old levels lack later texts
+        raise Refused(refused.reject, record(message)) from None
 
 
 def _check_not_settling(machine: Machine, trading_day: int) -> None:

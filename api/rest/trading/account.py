@@ -234,15 +234,16 @@ async def _flows(call: Call, *, only_banks: bool) -> Result:
     query: trading_schemas.PageQuery = call.query
     viewed = _viewed(call)
     kept = flows(viewed)
+    position = {"applied_index": call.context.machine.index}
     found = [flow for flow in kept if flow.moved.bank or not only_banks]
     inside = [flow for flow in reversed(found) if query.start_ns <= flow.time_ns <= query.end_ns]
     page = queries_state.paged("records", inside, query.page, query.page_size, render.flow_body)
     if len(kept) < FUNDS_FLOWS_KEPT or query.start_ns > kept[0].time_ns:  # memory has them all
-        return Result(page)
+        return Result(page | position)
     stored = await history_lists.own_transactions(call.context, query, viewed.account_id, only_banks=only_banks)
     if stored["total"] > len(inside):  # a pruned history can have fewer than memory
         page = stored
-    return Result(page, headers=gaps(call.context))
+    return Result(page | position, headers=gaps(call.context))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -19,8 +19,8 @@ interface OrderOptions {
 }
 
 interface PaymentOptions {
-  unless_equal_after: number // the exchange rejects the payment if an equal one has a later log index
-  isConfirmed: boolean // the user has just been asked about equal payments
+  unless_equal_after: number | undefined // the exchange rejects the payment if an equal one has a later log index
+  confirmedAfter: number | undefined // the log index of the equal payment that the user has confirmed
 }
 
 const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next
@@ -57,11 +57,15 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
 
 const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
 
-/** Forget a request's unanswered attempts, so that the next one gets a new key. */
-export function forgetAttempts(path: string, body: object): void {
+/**
+ * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
+ * An attempt that was sent after that payment keeps its key, because it may still be executed.
+ */
+export function forgetAttempts(path: string, body: object, log_index: number): void {
   const checksum = requestChecksum(path, body)
-  tabAttempts.delete(checksum)
-  for (const attempt of storedAttempts()) if (attempt.checksum === checksum) removeAttempt(attempt)
+  const isSettled = (attempt?: Attempt) => attempt?.checksum === checksum && attempt.confirmedAfter !== log_index
+  if (isSettled(tabAttempts.get(checksum))) tabAttempts.delete(checksum)
+  for (const attempt of storedAttempts().filter(isSettled)) removeAttempt(attempt)
 }
 
 /** Return the result line of a write: "Done", unless the response says that it is a repeat. */
@@ -77,15 +81,15 @@ export async function withKey<T>(
   body: object,
   send: (key: string) => Promise<T>,
   order?: OrderOptions,
-  isConfirmed = false,
+  confirmedAfter?: number,
 ): Promise<T> {
   const checksum = requestChecksum(path, body)
   const topic = checksumOf(order?.topic ?? [path, (body as { account_id?: string }).account_id])
   const same = tabAttempts.get(checksum) ?? storedAttempts().findLast((attempt) => attempt.checksum === checksum)
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
-  if (!isResend && !isConfirmed)
+  if (!isResend && confirmedAfter === undefined)
     confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
-  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now() }
+  const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now(), confirmedAfter }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)
   const login = logins
@@ -123,7 +127,7 @@ export function callOnce<T>(path: string, body: object, payment?: PaymentOptions
       throw error.body.details.repeated ? new Error(t('referenceRejected', reference, error.message)) : error
     })
   }
-  return withKey(path, body, send, undefined, payment?.isConfirmed)
+  return withKey(path, body, send, undefined, payment?.confirmedAfter)
 }
 
 /** Cover a button's place, where another button may appear before the user's second click. */

@@ -21,7 +21,7 @@ interface Payment {
 
 interface EqualPayments {
   recent: Flow[] // of the last 24 hours, newest first
-  seenIndex: number // the search has seen the log up to here
+  seenIndex: number | undefined // the list is complete up to here; a leader of 0.19.0 neither says nor accepts it
 }
 
 const creditOf = ({ transaction_type, amount }: Flow) =>
@@ -30,12 +30,11 @@ const creditOf = ({ transaction_type, amount }: Flow) =>
 /** Find the equal payments among the account's latest transactions. */
 async function findEqual({ account_id, credit }: Payment): Promise<EqualPayments> {
   try {
-    const now = await call<{ state_time_ns: number; applied_index: number }>('GET', '/api/time')
-    const start_ns = now.state_time_ns - DAY_NS // a recording has its own dates
-    const path = `/api/account/${account_id}/transactions?page_size=${PAGE_SIZE}&start_ns=${start_ns}`
-    const { records } = await call<{ records: Flow[] }>('GET', path)
+    const { state_time_ns } = await call<{ state_time_ns: number }>('GET', '/api/time') // a recording has its own dates
+    const path = `/api/account/${account_id}/transactions?page_size=${PAGE_SIZE}&start_ns=${state_time_ns - DAY_NS}`
+    const { records, applied_index } = await call<{ records: Flow[]; applied_index?: number }>('GET', path)
     const recent = records.filter((flow) => creditOf(flow) === credit)
-    return { recent, seenIndex: records[0]?.log_index ?? now.applied_index }
+    return { recent, seenIndex: applied_index }
   } catch (error) {
     throw new Error(t('paymentUnchecked', (error as Error).message))
   }
@@ -53,14 +52,14 @@ function describeEqual({ account_id, credit }: Payment, booked: Flow[]): string 
 export async function pay<T>(path: string, body: object, payment: Payment): Promise<T> {
   for (let tries = 1; ; tries++) {
     const { recent, seenIndex } = await findEqual(payment)
-    const isConfirmed = recent.length > 0
-    if (isConfirmed) {
-      forgetAttempts(path, body)
+    const confirmedAfter = recent[0]?.log_index
+    if (confirmedAfter !== undefined) {
+      forgetAttempts(path, body, confirmedAfter)
       const fact = describeEqual(payment, recent)
       if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
     }
     try {
-      return await callOnce<T>(path, body, { unless_equal_after: seenIndex, isConfirmed })
+      return await callOnce<T>(path, body, { unless_equal_after: seenIndex, confirmedAfter })
     } catch (error) {
       const hasLostRace = error instanceof ApiError && error.body.name === 'EQUAL_PAYMENT_BOOKED'
       if (!hasLostRace || tries === TRIES_MAX) throw error

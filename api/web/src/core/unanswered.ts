@@ -12,6 +12,7 @@ export interface Attempt {
   checksum: number // of the whole request
   key: string // the idempotency key
   time_ms: number // of the first attempt with that key
+  confirmedAfter?: number | undefined // the log index of the equal payment that the user was asked about
   isDismissed?: boolean // the user has chosen to send another request on that topic
 }
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.commands.cash_before_upgrade import for_level
+from node.exchange.codec import decode_command
 from node.exchange.commands import AdvanceClock, Deposit, PlaceOrder, RaiseRules
 from node.exchange.levels.rules import FIFTEEN, FOURTEEN
 from node.exchange.types import Role
@@ -53,21 +53,56 @@ async def test_a_payment_that_missed_an_equal_one_is_rejected_and_can_be_confirm
     if is_upgraded:
         await office.node.apply(RaiseRules(FIFTEEN.level))
     body = {"account_id": office.thin, "amount": 500} | ({"reason": "typo"} if "corrections" in path else {})
-    body["unless_equal_after"] = (await data(office.get("/api/time")))["applied_index"]
+    transactions = f"/api/account/{office.thin}/transactions"
+    body["unless_equal_after"] = (await data(office.get(transactions)))["applied_index"]
     await data(office.post(path, json=body))
 
     body["request_id"] = "wire-2"
     reply = await office.post(path, json=body)
     assert (reply.status_code, reply.json()["error"]["name"]) == (409, "EQUAL_PAYMENT_BOOKED")
-    flows = await data(office.get(f"/api/account/{office.thin}/transactions"))
-    body["unless_equal_after"] = flows["records"][0]["log_index"]
+    flows = await data(office.get(transactions))
+    body["unless_equal_after"] = flows["applied_index"]
     assert not (await data(office.post(path, json=body))).get("repeated")
     assert (await data(office.post(path, json=body)))["repeated"]
     assert len(office.node.machine.accounts[office.thin].flows) == flows["total"] + 1
 
 
-async def test_a_condition_is_not_logged_while_older_nodes_could_not_decode_it(office):
-    payment = Deposit(office.thin, YUAN, unless_equal_after=7)
-    assert for_level(office.node.machine, payment) == Deposit(office.thin, YUAN)
+async def test_a_condition_is_not_logged_while_older_nodes_could_not_decode_it(office, monkeypatch):
+    logged, observe = [], office.node.applied.history.observe
+
+    def record(index, time_ns, commands, results):
+        logged.extend(map(decode_command, commands))
+        observe(index, time_ns, commands, results)
+
+    monkeypatch.setattr(office.node.applied.history, "observe", record)
+    body = {"account_id": office.thin, "unless_equal_after": 1}
+    await data(office.post("/admin/deposit", json=body | {"amount": 1}))
     await office.node.apply(RaiseRules(FIFTEEN.level))
-    assert for_level(office.node.machine, payment) == payment
+    await data(office.post("/admin/deposit", json=body | {"amount": 2}))
+    assert [command.unless_equal_after for command in logged if isinstance(command, Deposit)] == [None, 1]
+
+
+async def test_a_retry_with_a_header_may_have_a_newer_condition(office):
+    for is_retry in (False, True):
+        body = {"account_id": office.thin, "amount": 500, "unless_equal_after": office.node.machine.index}
+        receipt = await data(office.post("/admin/deposit", json=body, headers={"Idempotency-Key": "wire-3"}))
+        assert bool(receipt.get("repeated")) == is_retry
+
+
+async def test_a_condition_in_the_future_is_rejected(office):
+    body = {"account_id": office.thin, "amount": 500, "unless_equal_after": 1_800_000_000_000}
+    reply = await office.post("/admin/deposit", json=body)
+    assert reply.status_code == 400
+    assert "unless_equal_after must be a log index between 0 and" in reply.text
+
+
+async def test_the_first_rules_level_explains_a_duplicate(tmp_path):
+    async with exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        admin, account = await node.add_trader("root", role=Role.ADMIN, cash=500)
+        assert node.machine.rules.level == 1
+        async with client(node, admin) as http:
+            body = {"account_id": account, "amount": 500, "unless_equal_after": 0}
+            reply = await http.post("/admin/deposit", json=body)
+    assert reply.status_code == 409
+    assert f"an equal payment was booked for {account}" in reply.json()["error"]["message"]

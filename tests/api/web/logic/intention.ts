@@ -141,7 +141,7 @@ test('a payment keeps its key if the logout interrupts it', async () => {
 })
 
 const PAYMENT = { account_id: 'A', transaction_type: 'deposit', amount: 700 }
-const payAgain = () => pay('/api/account/deposit', { account_id: 'A', amount: 700 }, PAYMENT)
+const payAgain = () => pay('/api/account/deposit', { account_id: 'A', amount: 700 }, { account_id: 'A', credit: 700 })
 
 /** Answer for an account that has one equal payment. The responses to writes are lost while `lost` says so. */
 function serveBookedPayment(state_time_ns: number, lost = () => false): void {
@@ -176,3 +176,15 @@ test('a question about an earlier payment does not take the key from one that is
   await payAgain()
   assert.equal(executed.size, 2)
 })
+
+for (const applied_index of [12, undefined])
+  test(`a payment has the condition ${applied_index} if the leader's list has that index`, async () => {
+    const conditions: unknown[] = []
+    exchange.answer = (request, body) => {
+      if (request.startsWith('GET')) return { state_time_ns: 1.8e18, records: [], applied_index }
+      conditions.push(body.unless_equal_after)
+      return {}
+    }
+    await payAgain()
+    assert.deepEqual(conditions, [applied_index])
+  })

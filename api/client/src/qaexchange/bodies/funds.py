@@ -26,6 +26,7 @@ class FundsPage(Page):
     """A page of an account's deposits and withdrawals."""
 
     items: list[FundsFlow] = msgspec.field(name="records")
+    applied_index: int | None = None  # the list is complete up to this log entry; null before 0.20.0
 
 
 class Expiry(msgspec.Struct):

@@ -6,11 +6,10 @@ import msgspec
 
 
 class NodeTime(msgspec.Struct):
-    """A node's clock, and the time and index of the last log entry that it applied."""
+    """A node's clock, and the time of the last log entry that it applied."""
 
     time_ns: int
     state_time_ns: int
-    applied_index: int = 0  # 0 from a node before 0.20.0
 
 
 class Leader(msgspec.Struct):
