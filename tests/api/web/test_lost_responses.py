@@ -16,6 +16,7 @@ pytestmark = pytest.mark.integration
 
 DEPOSIT = "**/api/account/deposit"
 BOOKED = "was already booked at"
+OWN_REQUEST = "probably your request which got no response"
 REPEATED = "Repeated request, executed only once"
 
 
@@ -168,6 +169,22 @@ def test_a_payment_from_another_computer_is_noticed(open_page, market):
     assert balance(http, account) == 6_000
     (question,) = questions
     assert account in question and "5,000.00" in question and question.endswith("Book it again?")
+    assert OWN_REQUEST not in question
+
+
+def test_a_rejection_is_shown_after_its_form_was_left(open_page, market):
+    _, _, account = market.trader(1_000)
+    page, held = open_page(f"admin/accounts/{account}?view=manage", market.admin()), []
+    page.route("**/admin/withdraw", lambda route: held.append(route), times=1)
+    form = page.locator("form", has=page.get_by_role("button", name="Withdraw"))
+    form.get_by_label("Amount").fill("2000")
+    form.get_by_role("button", name="Withdraw").click()
+    while not held:
+        page.wait_for_timeout(50)
+    go(page, "admin/accounts")
+    expect(form).to_have_count(0)
+    held[0].continue_()
+    expect(page.get_by_text("A form that you have left reports").first).to_contain_text("withdrawable amount")
 
 
 def test_a_payment_with_a_reference_is_checked_too(open_page, market):
@@ -243,6 +260,7 @@ def test_a_second_equal_payment_is_booked_after_one_question(open_page, market):
     questions = answer_questions(page, agree=True)
     expect(deposit(page, "5000")).to_have_text("Done: 5,000.00")
     assert (balance(http, account), len(questions)) == (11_000, 1)
+    assert OWN_REQUEST in questions[0]
 
 
 def test_a_payment_that_is_not_listed_yet_is_retried_under_its_key(open_page, market):

@@ -60,12 +60,15 @@ const requestChecksum = (path: string, body: object) => checksumOf([user.peek(),
 /**
  * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
  * An attempt that was sent after that payment keeps its key, because it may still be executed.
+ * Return true if there was an attempt to forget.
  */
-export function forgetAttempts(path: string, body: object, log_index: number): void {
+export function forgetAttempts(path: string, body: object, log_index: number): boolean {
   const checksum = requestChecksum(path, body)
   const isSettled = (attempt?: Attempt) => attempt?.checksum === checksum && attempt.confirmedAfter !== log_index
-  if (isSettled(tabAttempts.get(checksum))) tabAttempts.delete(checksum)
-  for (const attempt of storedAttempts().filter(isSettled)) removeAttempt(attempt)
+  const wasInTab = isSettled(tabAttempts.get(checksum)) && tabAttempts.delete(checksum)
+  const stored = storedAttempts().filter(isSettled)
+  for (const attempt of stored) removeAttempt(attempt)
+  return wasInTab || stored.length > 0
 }
 
 /** Return the result line of a write: "Done", unless the response says that it is a repeat. */

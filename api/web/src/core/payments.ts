@@ -44,8 +44,7 @@ function describeEqual({ account_id, credit }: Payment, booked: Flow[]): string 
   const describe = (flow: Flow) => formatTime(flow.time_ns, 'moment') + (flow.remark ? ` (${flow.remark})` : '')
   const times = booked.slice(0, LISTED_MAX).map(describe)
   if (booked.length > LISTED_MAX) times.push('…')
-  const direction = t(credit > 0 ? 'deposit' : 'withdraw')
-  return t('equalPayment', account_id, direction, exactMoney(Math.abs(credit)), times.join(', '))
+  return t(credit > 0 ? 'equalDeposit' : 'equalWithdrawal', account_id, exactMoney(Math.abs(credit)), times.join(', '))
 }
 
 /** Send a payment. If an equal one is booked, ask first. Throws Declined. */
@@ -54,9 +53,10 @@ export async function pay<T>(path: string, body: object, payment: Payment): Prom
     const { recent, seenIndex } = await findEqual(payment)
     const confirmedAfter = recent[0]?.log_index
     if (confirmedAfter !== undefined) {
-      forgetAttempts(path, body, confirmedAfter)
+      const mayBeOwn = forgetAttempts(path, body, confirmedAfter)
       const fact = describeEqual(payment, recent)
-      if (!confirm(t('bookAgain', fact))) throw new Declined(t('notBookedAgain', fact))
+      const question = t('bookAgain', mayBeOwn ? t('probablyOwnPayment', fact) : fact)
+      if (!confirm(question)) throw new Declined(t('notBookedAgain', fact))
     }
     try {
       return await callOnce<T>(path, body, { unless_equal_after: seenIndex, confirmedAfter })

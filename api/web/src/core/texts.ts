@@ -94,7 +94,13 @@ export const TEXTS = {
     'This repeated a request that had no response. It was executed only once.',
   ],
   repeated: ['重复的请求，只执行了一次', 'Repeated request, executed only once'],
-  equalPayment: ['账户 {0} 已于 {3} 入账一笔{1} {2}。', '{0}: a payment of {2} ({1}) was already booked at {3}.'],
+  equalDeposit: ['账户 {0} 已于 {2} 入账一笔入金 {1}。', '{0}: a deposit of {1} was already booked at {2}.'],
+  equalWithdrawal: ['账户 {0} 已于 {2} 入账一笔出金 {1}。', '{0}: a withdrawal of {1} was already booked at {2}.'],
+  probablyOwnPayment: [
+    '{0}这很可能就是您那笔未收到回应的请求，如是请取消。',
+    '{0} That is probably your request which got no response. If so, cancel.',
+  ],
+  leftFormFailed: ['您已离开的表单报告：{0}', 'A form that you have left reports: {0}'],
   bookAgain: ['{0}确定再入账一笔？', '{0} Book it again?'],
   notBookedAgain: ['{0}本次未发送。', '{0} Nothing was sent now.'],
   paymentUnchecked: [

@@ -1,6 +1,8 @@
 /** The state of an action that reports its result beside its button. */
-import { useState } from 'preact/hooks'
+import { useEffect, useRef, useState } from 'preact/hooks'
 import { Declined, holdButton } from '../core/intention'
+import { notify } from '../core/notifications'
+import { user } from '../core/session'
 import { t } from '../core/words'
 
 interface State {
@@ -19,16 +21,19 @@ const IDLE: State = { busy: false, message: '' }
 
 export function useAction(): Action {
   const [state, setState] = useState(IDLE)
+  const isGone = useRef(false)
+  useEffect(() => () => void (isGone.current = true), [])
   const run: Action['run'] = async (work) => {
+    const sender = user.peek()
     setState({ busy: true, message: '' })
     try {
       setState({ busy: false, message: (await holdButton(work)) ?? t('done') })
     } catch (error) {
-      setState({
-        busy: false,
-        message: (error as Error).message,
-        error: error instanceof Declined ? undefined : (error as Error),
-      })
+      const { message } = error as Error
+      const failure = error instanceof Declined ? undefined : (error as Error)
+      setState({ busy: false, message, error: failure })
+      if (failure && isGone.current && sender && sender === user.peek())
+        notify('other', () => t('leftFormFailed', message), { isError: true })
     }
   }
   return { ...state, run, clear: () => setState(IDLE) }
