@@ -23,6 +23,13 @@ def row_of(message, kind=""):
     return {field: value for field, value in asdict(message).items() if field not in omitted and value is not UNSET}
 
 
+def has_hedge_moved(view, rest):
+    """Return True if last prices have moved without changing the profit. They still change the withdrawal quota."""
+    positions = [key for key in view.keys() & rest.keys() if key[0] == "position"]
+    has_moved = any(view[key]["last_price"] != rest[key]["last_price"] for key in positions)
+    return has_moved and view["funds", ""]["position_profit"] == rest["funds", ""]["position_profit"]
+
+
 async def unread(inbox):
     return [await anext(inbox) for _ in range(len(inbox))]
 
@@ -118,6 +125,10 @@ class SocketMirror(MarketMirror):
             if event.account_id == self.desk.account:
                 self.take_event(event)
         view = dict(self.rows)
+        if ("funds", "") in view and has_hedge_moved(view, rest):
+            view["funds", ""] = {
+                field: value for field, value in view["funds", ""].items() if field != "withdraw_quota"
+            }
         for key in view.keys() & rest.keys():
             priced = {"funds": "position_profit", "position": "last_price"}.get(key[0])
             if priced and view[key][priced] != rest[key][priced]:  # a price move alone is not pushed
