@@ -121,29 +121,32 @@ export function closingParts(position: Position, side: Side, volume: number): { 
   ].filter((part) => part.volume > 0)
 }
 
-/** Trade at market, in as many orders as the instrument's size limit needs. Stops when one does not fill, and returns why. */
+/**
+ * Trade at market, in as many orders as the instrument's size limit needs. Stops when one does not fill, and returns why.
+ * If an order got no response, `lots` is a range such as "0–5".
+ */
 async function tradeAtMarket(
   { account_id, instrument_id }: Position,
   direction: Direction,
   parts: { offset: Offset; volume: number }[],
-): Promise<{ lots: number; reason?: string }> {
+): Promise<{ lots: number | string; reason?: string }> {
   const terms = instruments.value.get(instrument_id)
   const most = terms?.market_volume_max || terms?.volume_max || Infinity
   let lots = 0
+  let sent = 0 // by the latest order
   try {
     for (const { offset, volume } of parts) {
       for (let left = volume; left > 0; left -= most) {
-        const result = await submit(
-          { instrument_id, direction, offset, volume: Math.min(left, most), price_type: 'MARKET' },
-          account_id,
-        )
+        sent = Math.min(left, most)
+        const order = { instrument_id, direction, offset, volume: sent, price_type: 'MARKET' as const }
+        const result = await submit(order, account_id)
         lots += result.filled_volume
         if (result.volume_left) return { lots, reason: t((result.cancel_reason ?? result.status) as Word) }
       }
     }
     return { lots }
   } catch (error) {
-    return { lots, reason: (error as Error).message }
+    return { lots: error instanceof UnknownOutcome ? `${lots}–${lots + sent}` : lots, reason: (error as Error).message }
   }
 }
 

@@ -6,7 +6,7 @@ import { callOnce, Declined } from '../../../../api/web/src/core/intention'
 import { pay } from '../../../../api/web/src/core/payments'
 import { UnknownOutcome, clearToken, setToken } from '../../../../api/web/src/core/session'
 import { orders } from '../../../../api/web/src/core/state'
-import { submit, type Terms } from '../../../../api/web/src/core/trading'
+import { closePosition, submit, type Terms } from '../../../../api/web/src/core/trading'
 import { storeAttempt, storedAttempts } from '../../../../api/web/src/core/unanswered'
 
 const BUY: Terms = { instrument_id: 'SHFE.cu2701', direction: 'BUY', offset: 'OPEN', volume: 1, price: 70_000 }
@@ -66,6 +66,16 @@ test('a retry whose price has followed the market asks first, and only once', as
   await submit({ ...BUY, price: 70_010 }, 'A')
   await submit({ ...BUY, price: 70_020 }, 'A')
   assert.deepEqual([executed.size, questions], [3, 2])
+})
+
+test('a Close without a response does not claim that nothing was closed', async () => {
+  const position = { account_id: 'A', instrument_id: 'DCE.m2701', exchange_id: 'DCE', volume_long: 2 }
+  const free = { volume_long_frozen: 0, volume_long_frozen_today: 0, volume_long_frozen_his: 0 }
+  exchange.answer = () => {
+    now_ms += 11_000
+    throw new Error('lost')
+  }
+  await assert.rejects(closePosition({ ...position, ...free } as any, 'long', 2), /closed 0–2 of 2 lots/)
 })
 
 test('an unanswered order does not hold up another side, contract or account', async () => {
