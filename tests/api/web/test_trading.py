@@ -31,7 +31,7 @@ def test_a_demo_user_gets_an_account_and_trades(open_page: OpenPage, market: Mar
     order(maker, account, "BUY", 5, 69_990)
     page = open_page(viewport={"width": 1366, "height": 650})
     page.get_by_role("button", name="Try it now").click()
-    expect(page.locator(".terminal")).to_be_visible()
+    expect(page.locator(".ticket")).to_be_visible()  # a visitor sees the rest of the terminal too
     for code, start in (("m2701", "body"), ("sc2701", "#volume"), ("cu2701", "button.sell")):
         page.locator(start).focus()
         page.keyboard.type(code)  # `s` sells and `2` sets the lots, but only with one-key orders on
