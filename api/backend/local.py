@@ -213,8 +213,7 @@ class LocalBackend:
     # Queries
 
     def _day_began(self, _query: backend_queries.DayBegan) -> int:
-        self._candles.catch_up()
-        return self._candles.opened_ns
+        return self._candles.day_began_ns
 
     def _forwarded_from(self, query: backend_queries.ForwardedFrom) -> str:
         context = self._context

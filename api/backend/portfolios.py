@@ -72,8 +72,7 @@ def portfolio(context: ApiContext, query: backend_queries.PortfolioOf) -> Portfo
 def _finished_at_login(context: ApiContext, account: Account) -> int:
     """Return the number of finished orders in an account's first snapshot."""
     candles = context.hub.market.candles
-    candles.catch_up()
-    today = sum(1 for _ in _finished_after(account, candles.opened_ns))
+    today = sum(1 for _ in _finished_after(account, candles.day_began_ns))
     return max(today, min(len(account.finished), FINISHED_MAX))
 
 

@@ -14,12 +14,11 @@ from node.exchange.messages import Message
 def about_fund_payments(context: ApiContext, account_ids: Iterable[str]) -> Iterator[str]:
     """Yield a warning for each corrected account whose debt the insurance fund has paid on the open day."""
     machine, candles = context.machine, context.hub.market.candles
-    candles.catch_up()
     remark = machine.rules.words.record(Message("remark_paid_by_fund"))
     for account_id in account_ids:
         if account_id not in machine.accounts:
             continue
-        today = takewhile(lambda flow: flow.time_ns >= candles.opened_ns, newest_first(machine.accounts[account_id]))
+        today = takewhile(lambda flow: flow.time_ns >= candles.day_began_ns, newest_first(machine.accounts[account_id]))
         paid = sum(flow.moved.amount_units for flow in today if flow.moved.remark == remark)
         if paid:
             yield (

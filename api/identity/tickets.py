@@ -104,8 +104,7 @@ class Tickets:
 
     def _now(self) -> ProgramStart:
         candles = self._context.hub.market.candles
-        candles.catch_up()
-        return ProgramStart(self._context.machine.time_ns, candles.opened_ns)
+        return ProgramStart(self._context.machine.time_ns, candles.day_began_ns)
 
     def principal(self, token: str, address: str) -> Principal:
         """Authenticate a DIFF client by its TqSdk token (or the ticket inside it), access token or API key.

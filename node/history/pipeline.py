@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from node.exchange.events import Event
+from node.exchange.events import DaySettled, Event
 from node.exchange.machine import Machine
 from node.history.row_writer import Stored
 from node.history.rows import Recorder
@@ -41,6 +41,8 @@ class RowBuilder:
         self._recorder = Recorder(candles)
         self._candles = candles
         candles.catch_up = self._catch_up
+        self._searched_index = 0  # `find_queued_opening` has seen the entries up to this one
+        self._opening = 0, 0  # the index and time of the newest settlement among them
         self._notes: deque[PendingEntry] = deque()
         self._rows: list[Stored] = []
         self._commands = 0
@@ -89,6 +91,20 @@ class RowBuilder:
         if self._notes:
             end = time.perf_counter() + CATCH_UP_S
             self.work(lambda: time.perf_counter() >= end)
+
+    def find_queued_opening(self) -> int | None:
+        """Return the time of the newest queued entry that opens a trading day. Each entry is searched only once."""
+        if not self._notes:
+            return None
+        for index, time_ns, _, results, _ in reversed(self._notes):
+            if index <= self._searched_index:
+                break
+            if any(type(event) is DaySettled and not event.repeated for happened in results for event in happened):
+                self._opening = index, time_ns
+                break
+        self._searched_index = self._notes[-1][0]
+        index, time_ns = self._opening
+        return time_ns if index >= self._notes[0][0] else None
 
     def made(self) -> RowBatch | None:
         """Return the history rows built since the last call, or None if there are none."""

@@ -123,6 +123,7 @@ class History:
         self._quotes = quotes
         self._options = options or Options()
         self._rows = RowBuilder(candles)
+        candles.find_queued_opening = self._find_queued_opening
         self._cpu = CpuSharing()
         self._backlog_max = backlog_commands
         self._waiting = 0  # commands whose rows are not in the engine yet
@@ -136,6 +137,9 @@ class History:
         self._maintenance: Maintenance | None = None
         self._failure: Exception | None = None
         self._flushes = trio.CapacityLimiter(FLUSH_THREADS)
+
+    def _find_queued_opening(self) -> int | None:
+        return self._rows.find_queued_opening() if self._machine.rules.bars_follow_sessions else None
 
     @property
     def lsm(self) -> Lsm:

@@ -118,6 +118,12 @@ class Candles:
         self.closed: list[Bar] | None = None  # bars closed since the consumer last took them; None: not collected
         self.is_behind = False  # some applied log entries are not in the bars yet
         self.catch_up: Callable[[], None] = _nothing  # set if the bars lag the state machine; `current` calls it first
+        self.find_queued_opening: Callable[[], int | None] = _nothing  # set together with `catch_up`
+
+    @property
+    def day_began_ns(self) -> int:
+        """The start of the state machine's trading day, even while the bars lag behind it."""
+        return self.find_queued_opening() or self.opened_ns
 
     def trade(
         self,

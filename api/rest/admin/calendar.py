@@ -44,8 +44,7 @@ async def session(call: Call) -> Result:
     day["settled_automatically"] = render.day(_settled_automatically(call.context))
     day["default_day"] = render.day(default_day(call.context))
     candles = call.context.hub.market.candles
-    candles.catch_up()
-    began_ns = candles.opened_ns or None
+    began_ns = candles.day_began_ns or None
     times = {"began_ns": began_ns, "settles_at_ns": call.context.schedule.next_settlement_ns() or None}
     return Result({**day, **times, "settling": running, "calendars": calendars})
 
@@ -74,7 +73,7 @@ def _settled_automatically(context: ApiContext) -> int:
     day = _settled_today(context)
     if machine.settlements.running is None and day_of(_today(context)) < machine.trading_day:
         day = next(reversed(machine.settlements.results), 0)
-    if day and context.schedule.is_settlement_automatic(day, context.hub.market.candles.opened_ns):
+    if day and context.schedule.is_settlement_automatic(day, context.hub.market.candles.day_began_ns):
         return day
     return 0
 
@@ -88,8 +87,7 @@ def _today(context: ApiContext) -> int:
 
 def _settled_today(context: ApiContext) -> int:
     machine, candles = context.machine, context.hub.market.candles
-    candles.catch_up()
-    settled_on = local_second(candles.opened_ns) // DAY_SECONDS
+    settled_on = local_second(candles.day_began_ns) // DAY_SECONDS
     if settled_on != _today(context) or machine.settlements.running is not None:
         return 0
     return next(reversed(machine.settlements.results), 0)

@@ -22,11 +22,10 @@ def default_day(context: ApiContext) -> int:
     candles = context.hub.market.candles
     if not machine.settlements.results:
         return machine.trading_day
-    candles.catch_up()
     date = calendar.day_number(machine.trading_day)
     close_ns = calendar.moment(date, CLOSE_S)
     midnight_ns = calendar.moment(date, calendar.DAY_SECONDS)
-    if candles.opened_ns < close_ns <= context.replica.log_time_ns() < midnight_ns:
+    if candles.day_began_ns < close_ns <= context.replica.log_time_ns() < midnight_ns:
         return machine.trading_day
     return 0
 

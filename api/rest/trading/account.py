@@ -139,15 +139,14 @@ async def qifi_document(call: Call) -> Result:
     evicted = await evicted_orders.newest(call.context, found, qifi.FINISHED_ORDERS_MAX)
     headers = gaps(call.context) if may_lack_orders(call.context.machine, found) else {}
     candles = call.context.hub.market.candles
-    candles.catch_up()
     document = await qifi.document(
         call.context.machine,
         call.context.tape,
         found,
         encode=call.encode,
         evicted=evicted,
-        began_ns=candles.opened_ns,
-        read_evicted_trades=partial(evicted_trades.of_today, call.context, found, candles.opened_ns),
+        began_ns=candles.day_began_ns,
+        read_evicted_trades=partial(evicted_trades.of_today, call.context, found, candles.day_began_ns),
         for_quantaxis=call.query.dialect == "quantaxis",
     )
     return Result(document, headers=headers | gap_header())

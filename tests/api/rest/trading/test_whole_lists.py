@@ -12,6 +12,7 @@ from node.exchange import types
 from node.exchange.commands import CancelOrder, Deposit, OpenAccount, PlaceOrder, RaiseRules
 from node.exchange.events import OrderAccepted, TradeExecuted
 from node.exchange.execution import matching
+from node.history.pipeline import RowBuilder
 from node.history.query_pool import QueryPool
 from node.views import tape
 from tests.api.diff.market import newest_exchange
@@ -141,6 +142,27 @@ async def test_orders_that_the_exchanges_limit_evicted_are_listed(tmp_path, monk
         assert len(node.machine.accounts[account].orders) < KEPT - 1
         async with client(node, desk.user) as http:
             assert len((await data(http, f"/api/order/account/{account}"))["orders"]) == KEPT - 1
+
+
+async def test_the_new_day_has_begun_although_the_bars_lag_behind(tmp_path):
+    async with newest_exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        admin, _ = await node.add_trader("root", role=types.Role.ADMIN, cash=0)
+        (alice, hers), (_, his) = await node.add_trader("alice"), await node.add_trader("bob")
+        async with client(node, alice) as http, client(node, admin) as office:
+            candles = node.hub.market.candles
+            while candles.is_behind:
+                candles.catch_up()
+            with mock.patch.object(RowBuilder, "work", return_value=True):
+                await node.apply(
+                    PlaceOrder(his, COPPER, -1, 0, 1, 0, 7_000), PlaceOrder(hers, COPPER, 1, 0, 1, 0, 7_000)
+                )
+                await settle(node, 7_000)
+                assert (await data(http, f"/api/account/{hers}/qifi"))["trades"] == {}
+                began_ns = (await data(office, "/admin/session"))["began_ns"]
+            while candles.is_behind:
+                candles.catch_up()
+            assert began_ns == candles.opened_ns > 0
 
 
 async def test_qifi_has_all_of_todays_trades_as_memory_showed_them(tmp_path, monkeypatch):
