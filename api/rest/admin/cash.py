@@ -22,7 +22,7 @@ async def move_cash(
     """Submit a deposit, withdrawal or adjustment. If `submit` only previews it, the preview gets the warning."""
     assert isinstance(command, Payment)
     machine = call.context.machine
-    command = replace(command, unless_equal_after=_condition(call))
+    command = replace(command, unless_equal_after=await _condition(call))
     with exchange_checks(machine):
         cash_before_upgrade.check(machine, command)
     command = cash_before_upgrade.for_level(machine, command)
@@ -36,9 +36,11 @@ async def move_cash(
     return warned(result, *warnings, about_earlier_adjustment(machine, command, log_index))
 
 
-def _condition(call: Call) -> int | None:
+async def _condition(call: Call) -> int | None:
     """Return the request's `unless_equal_after`. Raises Malformed for a future index, which would protect nothing."""
     after: int | None = call.body.unless_equal_after
+    if after is not None and after > call.context.machine.index:
+        await call.context.replica.read_barrier()  # a new leader may not have applied what the old one showed
     newest = call.context.machine.index
     if after is not None and after > newest:
         raise Malformed(f"unless_equal_after must be a log index between 0 and {newest}, got {after}")

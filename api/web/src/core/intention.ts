@@ -10,6 +10,7 @@ import { checksumOf, removeAttempt, storeAttempt, storedAttempts, type Attempt }
 import { t } from './words'
 
 const RESEND_MS = 600_000 // later, the exchange may have evicted the key, or the user may mean a second payment
+const DAY_MS = 24 * 3_600_000
 const HOLD_MS = 700 // after the response; longer than a slow double click
 const NEVER_TWICE = '.buy, .sell, .once, .remove, td button, .ends button' // these ignore the second click of a double click
 
@@ -52,7 +53,6 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
   if (!newest) return
   confirmAfterUnknown(newest.time_ms)
   for (const attempt of doubtful()) storeAttempt({ ...attempt, isDismissed: true })
-  if (same) removeAttempt(same)
 }
 
 const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
@@ -60,15 +60,16 @@ const requestChecksum = (path: string, body: object) => checksumOf([user.peek(),
 /**
  * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
  * An attempt that was sent after that payment keeps its key, because it may still be executed.
- * Return true if there was an attempt to forget.
+ * Return true if a forgotten attempt is less than a day old, like the payments that a question lists.
  */
 export function forgetAttempts(path: string, body: object, log_index: number): boolean {
   const checksum = requestChecksum(path, body)
   const isSettled = (attempt?: Attempt) => attempt?.checksum === checksum && attempt.confirmedAfter !== log_index
-  const wasInTab = isSettled(tabAttempts.get(checksum)) && tabAttempts.delete(checksum)
-  const stored = storedAttempts().filter(isSettled)
-  for (const attempt of stored) removeAttempt(attempt)
-  return wasInTab || stored.length > 0
+  const inTab = tabAttempts.get(checksum)
+  if (isSettled(inTab)) tabAttempts.delete(checksum)
+  const settled = [...storedAttempts(), ...(inTab ? [inTab] : [])].filter(isSettled)
+  for (const attempt of settled) removeAttempt(attempt)
+  return settled.some(({ time_ms }) => Date.now() - time_ms < DAY_MS)
 }
 
 /** Return the result line of a write: "Done", unless the response says that it is a repeat. */
@@ -92,6 +93,7 @@ export async function withKey<T>(
   const isResend = same && Math.abs(Date.now() - same.time_ms) < RESEND_MS && !order?.isListed(same.key)
   if (!isResend && confirmedAfter === undefined)
     confirmNewRequest(same, (other) => other.topic === topic && !ordersInFlight.has(other.key))
+  if (same && !isResend) removeAttempt(same)
   const attempt = isResend ? same : { topic, checksum, key: newId(), time_ms: Date.now(), confirmedAfter }
   if (!('password' in body)) storeAttempt(attempt) // even a checksum would help to guess a password
   tabAttempts.set(checksum, attempt)

@@ -106,3 +106,12 @@ async def test_the_first_rules_level_explains_a_duplicate(tmp_path):
             reply = await http.post("/admin/deposit", json=body)
     assert reply.status_code == 409
     assert f"an equal payment was booked for {account}" in reply.json()["error"]["message"]
+
+
+async def test_a_new_leader_catches_up_before_it_calls_an_index_future(office, monkeypatch):
+    async def catch_up():
+        await office.node.apply(AdvanceClock())
+
+    monkeypatch.setattr(office.node.context.replica, "read_barrier", catch_up)
+    body = {"account_id": office.thin, "amount": 500, "unless_equal_after": office.node.machine.index + 1}
+    assert (await office.post("/admin/deposit", json=body)).status_code == 200
