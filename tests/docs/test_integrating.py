@@ -92,10 +92,11 @@ def run_at_scale(reader, admin, source):
         restarted.stdin.close()
         assert restarted.wait() == 0
     assert call("GET", "/api/cluster/leader")["term"] > term
+    held = call("GET", "/api/market/instrument/cu")["instrument_id"]  # the settlement may choose another main contract
     admin.halt_market()  # or a demo trader could trade copper, and so make its settlement price final
     guide["settle"](first_day)
 
-    copper = call("GET", "/api/market/instrument/cu")
+    copper = call("GET", f"/api/market/instrument/{held}")
     price = {"instrument_id": copper["instrument_id"], "settlement_price": copper["pre_settlement"] + 10}
     admin.correct_settlement([price], "a typo", trading_day=first_day)
     admin.resume_market()
