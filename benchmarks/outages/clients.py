@@ -113,11 +113,8 @@ async def through_local_proxy(trade: Callable[[Job], None], job: Job) -> None:
 def web_page(job: Job, *, trades: bool) -> None:
     from playwright.sync_api import sync_playwright
 
-    acknowledged = []
-
     def on_response(response: Any) -> None:
         if response.ok and response.url.endswith("/api/order/submit") and response.request.method == "POST":
-            acknowledged.append(response)
             report()
 
     def on_frame(frame: str | bytes) -> None:
@@ -137,11 +134,8 @@ def web_page(job: Job, *, trades: bool) -> None:
         while not trades:
             page.wait_for_timeout(60_000)
         while True:
-            acknowledged.clear()
-            page.locator("button.buy").dispatch_event("click")
+            page.locator("button.buy").dispatch_event("click")  # the page ignores it until the last order is answered
             page.wait_for_timeout(PAGE_PAUSE_MS)
-            while not acknowledged and page.locator("#result").get_attribute("role") != "alert":
-                page.wait_for_timeout(PAGE_PAUSE_MS)
 
 
 def tqsdk(job: Job) -> None:
