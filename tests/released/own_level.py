@@ -10,9 +10,17 @@ import msgspec
 from node.exchange import commands
 from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
+from node.exchange.contracts.change_steps import STEPS_PER_COMMAND
 from node.exchange.identity.credentials import BEFORE_KEY, LOGINS_MAX
 from node.exchange.levels.rules import NEWEST
-from node.exchange.types import ORDER_MATCHES_MAX, InstrumentStatus, Phase, Role
+from node.exchange.types import (
+    FINISHED_ORDERS_PER_ACCOUNT_MAX,
+    ORDER_MATCHES_MAX,
+    FreezeKind,
+    InstrumentStatus,
+    Phase,
+    Role,
+)
 from tests.node.exchange.admin import test_trade_bust
 from tests.node.exchange.admin.test_contest_halts import School
 from tests.node.exchange.admin.test_contest_market import PlayedCup
@@ -24,7 +32,8 @@ from tests.node.exchange.admin.test_settlement_correction import (
 )
 from tests.node.exchange.contracts import test_added_contracts, test_source_limits
 from tests.node.exchange.contracts.test_main_contracts import MAR, roll_from_february_to_april
-from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, IOC, OPEN, SELL, Driver, copper, index_future
+from tests.node.exchange.driver import ALL, BUY, CLOSETODAY, HOUR_NS, IOC, OPEN, SELL, Driver, copper, index_future
+from tests.node.exchange.funds.test_duplicate_payments import Office
 from tests.node.exchange.funds.test_locked_positions import OTHER_PRODUCT, Trapped
 from tests.node.exchange.funds.test_margin_calls import called_again, margin_call
 from tests.node.exchange.funds.test_waiting_hedges import FAR, NEAR, Spread
@@ -51,6 +60,8 @@ def logs() -> dict[str, Entries]:
         waiting_hedge, price_bound, locked_position, queued_stop, kept_edge, passed_order, queue_place, paid_call,
         second_call, traded_price, corrected_result,
         busted_day, delisted_volume, lost_role, deleted_entrant, shared_halt, overdue_roll, key_logins,
+        evicted_order, colleagues_payment, debtor_without_lots, late_retry, settled_margin, close_in_a_break,
+        removed_quotes, frozen_owner, stepped_change,
     )  # fmt: skip
     return found | {f"own-{script.__name__.replace('_', '-')}": script() for script in scripts}
 
@@ -319,6 +330,94 @@ def key_logins() -> Entries:
     for number, origin in enumerate(["home", *[f"home{BEFORE_KEY}key"] * LOGINS_MAX]):
         exchange.do(commands.RecordAttempt(user_id, place="home", success=True, login_id=str(number), origin=origin))
     return _entries(exchange)
+
+
+def evicted_order() -> Entries:
+    """Finish more orders than an account keeps in memory."""
+    exchange = Driver(copper())
+    exchange.begin_day()
+    order = commands.PlaceOrder(exchange.account(), CU, BUY, OPEN, 1, 0, 7_000, IOC)
+    entries = _entries(exchange, [order] * FINISHED_ORDERS_PER_ACCOUNT_MAX)
+    index, time_ns, _ = entries[-1]
+    return [*entries, (index + 1, time_ns + HOUR_NS, [encode_command(order)])]  # a young order is never evicted
+
+
+def colleagues_payment() -> Entries:
+    """Let two administrators book the same deposit."""
+    office = Office()
+    office.deposit(office.admins[0])
+    office.deposit(office.admins[1])
+    return _entries(office)
+
+
+def debtor_without_lots() -> Entries:
+    """Settle an account that has a debt and no position."""
+    exchange = Driver(copper())
+    exchange.begin_day()
+    exchange.debit(exchange.account(0), 10_000)
+    exchange.settle()
+    return _entries(exchange)
+
+
+def late_retry() -> Entries:
+    """Send a live order again after its idle client session has ended."""
+    exchange = Driver(copper())
+    exchange.begin_day()
+    account = exchange.account()
+    resting = commands.PlaceOrder(account, CU, BUY, OPEN, 1, 0, 6_900, client_order_id="~first-000000010000")
+    exchange.do(resting)
+    exchange.let_pass(61)
+    exchange.place(account, BUY, 1, 6_800, client_order_id="~second-000000010000")
+    return _entries(exchange, [resting])
+
+
+def settled_margin() -> Entries:
+    """Raise a margin rate, and then correct the last settlement price."""
+    market = settled(7_000)
+    terms = market.machine.instruments[market.name].terms
+    market.do(commands.modification(msgspec.structs.replace(terms, margin_short_rate=2 * 10**8)))
+    correct(market, 7_100)
+    return _entries(market)
+
+
+def close_in_a_break() -> Entries:
+    """Let an entrant close while a live market has withdrawn its quotes."""
+    cup = PlayedCup()
+    cup.do(commands.SetLive([CU], True))
+    cup.quote(6_998, 7_002)
+    cup.place(cup.ada, BUY, 1, 7_002)
+    cup.quote(0, 0)
+    cup.place(cup.ada, SELL, 1, 6_900, offset=CLOSETODAY)
+    return _entries(cup)
+
+
+def removed_quotes() -> Entries:
+    """End an auction without a trade in a contest's contract, after a change of its price limits."""
+    cup = PlayedCup()
+    cup.do(commands.SetInstrumentStatus(CU, InstrumentStatus.AUCTION))
+    cup.quote(6_998, 7_002)
+    wider = msgspec.structs.replace(cup.instrument.terms, limit_up_rate=110_000_000)
+    cup.do(commands.modification(wider, cup.instrument.version))
+    return _entries(cup, [commands.SetInstrumentStatus(CU, InstrumentStatus.ACTIVE)])
+
+
+def frozen_owner() -> Entries:
+    """Open a second account for a user whose first one is frozen."""
+    exchange = Driver()
+    frozen = exchange.machine.accounts[exchange.account()]
+    exchange.do(commands.FreezeAccount(frozen.account_id, FreezeKind.FULL))
+    exchange.account(user=frozen.user.user_id)
+    return _entries(exchange)
+
+
+def stepped_change() -> Entries:
+    """Raise a margin for more resting orders than one step reaches."""
+    exchange = Driver(copper())
+    exchange.begin_day()
+    orders = [commands.PlaceOrder(exchange.account(10**9), CU, BUY, OPEN, 1, 0, 6_900) for _ in range(4)]
+    change = commands.modification(copper(margin_long_amount=400_000_000))
+    request = msgspec.structs.replace(change, by="U00000001", origin="127.0.0.1")
+    return _entries(exchange, orders * (STEPS_PER_COMMAND // 2), [request], [commands.AdvanceClock()] * 3)
 
 
 def _entries(exchange: Driver, *batches: list[commands.Command]) -> Entries:

@@ -22,13 +22,14 @@ LOGS = sorted(Path(__file__).parent.glob("*/log-*.msgpack.xz"))
 DEFAULT_LOGS = ("log-1.msgpack.xz", "log-own-0.msgpack.xz")  # of each release; CI replays all
 RELEASED_LEVELS = [rules for rules in LEVELS if any(release.name == rules.release for release in RELEASES)]
 PREVIOUS, LAST = RELEASED_LEVELS[-2:]
+# The API applies `rejects_reused_headers` before it makes a command (tests/api/rest/test_idempotency_header.py).
+NOT_IN_LOGS = ("level", "release", "corrects", "rejects_reused_headers")
 CHANGED_RULES = [
-    name
-    for name in Rules._fields
-    if name not in ("level", "release", "corrects") and getattr(PREVIOUS, name) != getattr(LAST, name)
+    name for name in Rules._fields if name not in NOT_IN_LOGS and getattr(PREVIOUS, name) != getattr(LAST, name)
 ]
 # These rules change no event, and the state hash covers only events.
-ONLY_IN_SNAPSHOTS = ("tracks_evictions", "remembers_feeds", "marks_key_logins", "replaces_overdue_rolls")
+ONLY_IN_SNAPSHOTS = ("tracks_every_eviction", "caps_key_roles", "forgets_account_names", "samples_new_prices")
+ONLY_IN_HISTORY = ("records_registry", "audits_outcomes")
 # Audit rows hold the text of a rejection, which a later release may reword. These are the texts of each release.
 REWORDED = {
     "0.10.0": {"contest_frozen": "contest {name!r} has finished and its results are final; start another round first"}
@@ -72,8 +73,9 @@ def test_each_release_has_a_log_at_its_own_level(rules: Rules) -> None:
 
 @pytest.mark.integration
 @pytest.mark.parametrize("rule", CHANGED_RULES)
-def test_reverting_a_rule_of_the_last_release_changes_a_hash(rule: str) -> None:
+def test_reverting_a_rule_of_the_last_release_changes_a_hash(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
     levels = [*LEVELS[: PREVIOUS.level], LAST._replace(**{rule: getattr(PREVIOUS, rule)})]
+    monkeypatch.setattr("node.history.rows.LEVELS", levels)
     for recorded in map(read, sorted(own_logs(LAST), key=lambda path: "large" in path.name)):
         machine = Machine(levels)
         for entry, expected in zip(recorded.entries, recorded.hashes, strict=True):
@@ -81,6 +83,8 @@ def test_reverting_a_rule_of_the_last_release_changes_a_hash(rule: str) -> None:
             if machine.digest() != expected:
                 return
         if rule in ONLY_IN_SNAPSHOTS and b"".join(machine.snapshot()) != recorded.snapshot:
+            return
+        if rule in ONLY_IN_HISTORY and replay(recorded.entries).rows != recorded.rows:
             return
     pytest.fail(f"no recorded log depends on `{rule}`; add a script to tests/released/own_level.py")
 
