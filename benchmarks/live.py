@@ -1,6 +1,6 @@
 """The delay of live prices on a durable cluster of three nodes, with 100 contracts and with the whole market.
 
-    python -m benchmarks.live [--contracts N ...] [--seconds N] [--rounds N] [--release 0.12.0] [--json]
+    python -m benchmarks.live [--contracts N ...] [--seconds N] [--rounds N] [--release VERSION] [--json]
 
 Every contract ticks twice a second with five levels and new trades, and all at the same moment, which is harder than a
 real feed. A tick's delay runs from that moment, through the conversion of its CTP fields, the follower and the log, to
@@ -146,7 +146,7 @@ def main() -> None:
     parser.add_argument("--contracts", type=int, nargs="+", default=[100, most])
     parser.add_argument("--seconds", type=int, default=12, help="of each feed in a round; bars close every three")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--release", default="0.12.0", help="a release or git revision")
+    parser.add_argument("--release", default=builds.LAST_RELEASE, help="a release or git revision")
     parser.add_argument("--interpreted", action="store_true")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()

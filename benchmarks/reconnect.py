@@ -164,7 +164,7 @@ def main() -> None:
     parser.add_argument("--users", type=int, default=5_000, help="default: 5000")
     parser.add_argument("--tls-users", type=int, help="users of `tls`; default: as --users")
     parser.add_argument("--rounds", type=int, default=3, help="default: 3")
-    parser.add_argument("--release", default="0.14.0", help="a release or git revision")
+    parser.add_argument("--release", default=builds.LAST_RELEASE, help="a release or git revision")
     parser.add_argument("--interpreted", action="store_true", help="compile nothing")
     parser.add_argument("--json", action="store_true")
     options = parser.parse_args()

@@ -1,6 +1,6 @@
 """Measure stalls and CPU time with all contracts. Both parts use the shipped `cluster.toml` and the generated market.
 
-    python -m benchmarks.whole_market [--only holds ctp] [--release 0.12.0] [--rounds 3] [--json]
+    python -m benchmarks.whole_market [--only holds ctp] [--release VERSION] [--rounds 3] [--json]
 
 * holds: the longest time for which each kind of work keeps a node from its sockets, and so from its heartbeats. The
   node has `--years` of expired contracts and a running contest, in which every entrant holds three contracts with
@@ -29,7 +29,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS)
     parser.add_argument("--years", type=int, default=5)
     parser.add_argument("--entrants", type=int, default=1_000)
-    parser.add_argument("--release", default="0.12.0", help="a release or git revision")
+    parser.add_argument("--release", default=builds.LAST_RELEASE, help="a release or git revision")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--interpreted", action="store_true")
     parser.add_argument("--json", action="store_true")
