@@ -1,7 +1,8 @@
 """Replica checker: all nodes have the same state at the same index, and each term has at most one leader.
 
 Each reported state hash is compared with those of other nodes, with client receipts and with a replay of the log,
-including after restarts, snapshot installs and a restore from a backup. A node that ran compiled must stay compiled.
+including after restarts, snapshot installs and a restore from a backup. A node that ran a release compiled must not run
+it interpreted later.
 """
 
 from __future__ import annotations
@@ -21,14 +22,15 @@ class Replicas(Checker):
         self._leaders: dict[int, tuple[str, int]] = {}  # term → leader, line
         self._restored: dict[int, tuple[str, int]] = {}  # index → state hash and line, until the replay reaches it
         self._replayed = False
-        self._compiled: dict[str, int] = {}  # node → line of its last report, while it runs compiled
+        self._compiled: dict[tuple[str, str], int] = {}  # node and release → line of its last compiled report
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Seen) and record.state_hash:
             self._compare(record.applied_index, record.state_hash, record.node, line)
+            program = record.node, record.release
             if record.compiled:
-                self._compiled[record.node] = line
-            elif (since := self._compiled.pop(record.node, None)) is not None and record.compiled is not None:
+                self._compiled[program] = line
+            elif (since := self._compiled.pop(program, None)) is not None and record.compiled is not None:
                 self.report(f"the compiled code of {record.node} failed, and it restarted interpreted", since, line)
             if record.role == "leader":
                 leader, before = self._leaders.setdefault(record.term, (record.node, line))

@@ -44,7 +44,14 @@ def seen(at_s: float, sighting: PollResult) -> Seen:
     peers = [member for member in view.members if member.name != view.node] if view.role == "leader" else []
     unlinked = tuple(peer.name for peer in peers if not peer.connected)
     return Seen(
-        at_s, view.node, *status, turn_wait_ms=lag_ms, compiled=view.compiled, leads_to=leads_to, unlinked=unlinked
+        at_s,
+        view.node,
+        *status,
+        turn_wait_ms=lag_ms,
+        compiled=view.compiled,
+        leads_to=leads_to,
+        unlinked=unlinked,
+        release=view.release,
     )
 
 

@@ -24,7 +24,7 @@ from chaos.checkers.replicas import Replicas
 from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
 from chaos.records.evidence import LOG, Evidence, Step
-from chaos.records.history import Held
+from chaos.records.history import Held, Seen
 from chaos.results.verdict import VERDICT, Figure, judge
 from chaos.workload import Size
 from node.exchange.events import Event, OrderAccepted, OrderCancelled, TradeExecuted
@@ -44,6 +44,14 @@ def test_real_run_passes_and_is_measured(run: Path, tmp_path: Path) -> None:
     assert verdict.figures["latency of an acknowledgement, p50"].value > 0
     verdict.write(tmp_path)
     assert msgspec.json.decode((tmp_path / VERDICT).read_bytes())["passed"] is True
+
+
+def test_going_back_to_an_interpreted_release_is_no_failure_of_compiled_code() -> None:
+    checker = Replicas()
+    reports = [("0.20.0", True), ("0.19.0", False), ("0.20.0", True), ("0.19.0", False), ("0.20.0", False)]
+    for line, (release, compiled) in enumerate(reports, 1):
+        checker.record(line, Seen(line, "n1", state_hash="00", compiled=compiled, release=release))
+    assert [violation.lines for violation in checker.violations] == [(3, 5)]
 
 
 def test_run_is_checked_from_a_snapshot_if_the_log_starts_late(run: Path, tmp_path: Path) -> None:
