@@ -359,7 +359,8 @@ _TICKS: Final = (
     "The moving average is the example strategy, which takes only bars."
 )
 _CTP: Final = (
-    "A program sends one order at a time through the front. Then 100 programs subscribe to ten contracts each."
+    "A program sends one order at a time through the front. Then 100 programs subscribe to ten contracts each. "
+    "Their logins are much slower if the leader must check their passwords again, which it does after a minute."
 )
 _ETCD: Final = (
     "The main rows are [above](#in-short). "
