@@ -24,6 +24,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
@@ -47,6 +48,7 @@ from node.terms.listings import TermsConfig
 from storage import system
 
 STOP_GRACE_S: Final = 5.0  # time between SIGTERM and SIGKILL
+ORPHAN_GRACE_S: Final = 2.0  # time for the children of a dead node to close its sockets
 POLL_S: Final = 0.1
 LOG_TAIL_LINES: Final = 8
 
@@ -155,6 +157,8 @@ class LocalCluster:
                 raise LocalClusterError(f"{node.name} is already running (pid {self.pid(node.name)})")
             launch = self.launches.get(node.name, Launch())
             with launch.within():
+                if node.name in self._children:
+                    _wait_for_orphans(node)
                 check_free(node)
                 self._children[node.name] = _Child(self._spawn(node, launch))
 
@@ -349,6 +353,18 @@ def _non_expiring(contract: Mapping[str, Any]) -> dict[str, Any]:
     if "name" in terms:
         terms["name"] += code.removeprefix(contract["product"])
     return {"instrument_id": f"{contract['exchange']}.{code}", **terms}
+
+
+def _wait_for_orphans(node: NodeConfig) -> None:
+    """Wait briefly for the addresses of a node that has died. A snapshot process that it had just forked holds them."""
+    deadline = time.monotonic() + ORPHAN_GRACE_S
+    while time.monotonic() < deadline:
+        try:
+            check_free(node)
+        except LocalClusterError:
+            time.sleep(POLL_S / 10)
+        else:
+            return
 
 
 def check_free(node: NodeConfig, remedy: str = "") -> None:

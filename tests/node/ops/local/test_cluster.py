@@ -123,6 +123,18 @@ async def test_address_in_use_is_reported_and_nothing_is_left_running(tmp_path):
 
 
 @pytest.mark.integration
+async def test_restart_waits_for_a_child_that_still_holds_the_killed_nodes_address(tmp_path, monkeypatch):
+    async with LocalCluster.temporary(tmp_path, nodes=1, instruments=[]) as cluster:
+        address = cluster.config.nodes[0].raft
+        cluster.kill("n1")
+        with socket.create_server((address.host, address.port)) as orphan, monkeypatch.context() as patch:
+            patch.setattr("time.sleep", lambda _: orphan.close())
+            cluster.start("n1")
+        await cluster.wait_until_ready()
+        assert cluster.is_running("n1")
+
+
+@pytest.mark.integration
 @pytest.mark.usefixtures("without_fork_server")
 async def test_node_that_dies_at_startup_is_reported_with_its_log(tmp_path):
     cluster = LocalCluster.temporary(tmp_path, nodes=1)
