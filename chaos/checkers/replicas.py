@@ -1,8 +1,7 @@
 """Replica checker: all nodes have the same state at the same index, and each term has at most one leader.
 
 Each reported state hash is compared with those of other nodes, with client receipts and with a replay of the log,
-including after restarts, snapshot installs and a restore from a backup. A node that ran a release compiled must not run
-it interpreted later.
+including after restarts, snapshot installs and a restore from a backup. No node's compiled code may fail.
 """
 
 from __future__ import annotations
@@ -22,16 +21,12 @@ class Replicas(Checker):
         self._leaders: dict[int, tuple[str, int]] = {}  # term → leader, line
         self._restored: dict[int, tuple[str, int]] = {}  # index → state hash and line, until the replay reaches it
         self._replayed = False
-        self._compiled: dict[tuple[str, str], int] = {}  # node and release → line of its last compiled report
+        self._latest: dict[str, tuple[Seen, int]] = {}  # node → its last report, line
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Seen) and record.state_hash:
             self._compare(record.applied_index, record.state_hash, record.node, line)
-            program = record.node, record.release
-            if record.compiled:
-                self._compiled[program] = line
-            elif (since := self._compiled.pop(program, None)) is not None and record.compiled is not None:
-                self.report(f"the compiled code of {record.node} failed, and it restarted interpreted", since, line)
+            self._check_build(record, line)
             if record.role == "leader":
                 leader, before = self._leaders.setdefault(record.term, (record.node, line))
                 if leader != record.node:
@@ -40,6 +35,16 @@ class Replicas(Checker):
             self._compare(record.log_index, record.state_hash, record.node, line)
         elif isinstance(record, Restored):
             self._restored[record.applied_index] = record.state_hash, line
+
+    def _check_build(self, seen: Seen, line: int) -> None:
+        before, since = self._latest.get(seen.node, (seen, line))
+        self._latest[seen.node] = seen, line
+        if seen.compiled_failed is None:  # an older run, which did not record the reason
+            failed = bool(before.compiled) and seen.compiled is False
+        else:
+            failed = seen.compiled_failed and not before.compiled_failed
+        if failed:
+            self.report(f"the compiled code of {seen.node} failed, and it restarted interpreted", since, line)
 
     def _compare(self, index: int, state_hash: str, node: str, line: int) -> None:
         first, who, before = self._first.setdefault(index, (state_hash, node, line))

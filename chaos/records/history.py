@@ -117,7 +117,7 @@ class Seen(Record, frozen=True, gc=False, tag="seen"):
     compiled: bool | None = None  # the node runs the compiled build; None if it did not say
     leads_to: int = 0  # the last index in its log, if it says that it leads and can commit; 0 before release 0.19.0
     unlinked: tuple[str, ...] = ()  # if it leads, the members to which it has no connection
-    release: str = ""  # the node's version; empty in runs from before release 0.20.0
+    compiled_failed: bool | None = None  # it restarted interpreted after an exception; None before release 0.20.0
 
 
 class Held(Record, frozen=True, gc=False, tag="held"):

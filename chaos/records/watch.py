@@ -8,6 +8,7 @@ import trio
 
 from chaos.records.history import History, Seen
 from node.host.config.loader import ClusterConfig, NodeConfig
+from node.host.native import fallback
 from node.host.status.cluster_status import NodeView, PollResult, StatusPoller
 
 EVERY_S: Final = 0.2
@@ -51,7 +52,7 @@ def seen(at_s: float, sighting: PollResult) -> Seen:
         compiled=view.compiled,
         leads_to=leads_to,
         unlinked=unlinked,
-        release=view.release,
+        compiled_failed=(view.interpreted_because or "").startswith(fallback.FAILED),
     )
 
 

@@ -23,13 +23,17 @@ from chaos.checkers.privacy import Privacy
 from chaos.checkers.replicas import Replicas
 from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
+from chaos.records import watch
 from chaos.records.evidence import LOG, Evidence, Step
-from chaos.records.history import Held, Seen
+from chaos.records.history import Held
 from chaos.results.verdict import VERDICT, Figure, judge
 from chaos.workload import Size
 from node.exchange.events import Event, OrderAccepted, OrderCancelled, TradeExecuted
 from node.exchange.types import CancelReason
+from node.host.native import fallback
+from node.host.status.cluster_status import PollResult
 from tests.chaos.recorded import Change, Line, asked, begun_late, corrupted, find, record, violations_of, with_a_hole
+from tests.node.host.status.test_cluster_status import NODES, view
 
 pytestmark = pytest.mark.integration  # the tests share a real run
 
@@ -46,12 +50,15 @@ def test_real_run_passes_and_is_measured(run: Path, tmp_path: Path) -> None:
     assert msgspec.json.decode((tmp_path / VERDICT).read_bytes())["passed"] is True
 
 
-def test_going_back_to_an_interpreted_release_is_no_failure_of_compiled_code() -> None:
+def test_only_a_failure_of_compiled_code_makes_an_interpreted_node_a_violation() -> None:
     checker = Replicas()
-    reports = [("0.20.0", True), ("0.19.0", False), ("0.20.0", True), ("0.19.0", False), ("0.20.0", False)]
-    for line, (release, compiled) in enumerate(reports, 1):
-        checker.record(line, Seen(line, "n1", state_hash="00", compiled=compiled, release=release))
-    assert [violation.lines for violation in checker.violations] == [(3, 5)]
+    failure = f"{fallback.FAILED} (TypeError at node/exchange/execution/book.py:1)"
+    # The node goes back to a release without a build. After the next upgrade, its build fails before the first poll.
+    reasons = [None, "it has no build", failure, failure]
+    for line, reason in enumerate(reasons, 1):
+        status = view("n1", compiled=reason is None, interpreted_because=reason)
+        checker.record(line, watch.seen(line, PollResult(NODES[0], status)))
+    assert [violation.lines for violation in checker.violations] == [(2, 3)]
 
 
 def test_run_is_checked_from_a_snapshot_if_the_log_starts_late(run: Path, tmp_path: Path) -> None:
@@ -442,6 +449,12 @@ def a_node_with_another_state(lines: list[Line]) -> None:
 
 def a_node_that_falls_back_to_interpreted(lines: list[Line]) -> None:
     last = list(find(lines, "seen"))[-1]
+    lines += [{**last, "compiled": True}, {**last, "compiled": False, "compiled_failed": True}]
+
+
+def a_node_that_falls_back_in_a_run_of_an_older_release(lines: list[Line]) -> None:
+    last = list(find(lines, "seen"))[-1]
+    last.pop("compiled_failed", None)
     lines += [{**last, "compiled": True}, {**last, "compiled": False}]
 
 
@@ -627,6 +640,7 @@ def done_in_other_terms(lines: list[Line]) -> None:
         (Replicas, a_node_with_another_state, "the log gives"),
         (Replicas, a_second_node_with_another_state, "n2 has 0000"),
         (Replicas, a_node_that_falls_back_to_interpreted, "restarted interpreted"),
+        (Replicas, a_node_that_falls_back_in_a_run_of_an_older_release, "restarted interpreted"),
         (Replicas, two_leaders_of_a_term, "both led in term"),
         (Replicas, a_node_that_went_back, "has"),
         (Durability, an_order_is_lost, "was acknowledged but is missing"),
