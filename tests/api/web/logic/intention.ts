@@ -8,6 +8,7 @@ import { UnknownOutcome, clearToken, setToken } from '../../../../api/web/src/co
 import { orders } from '../../../../api/web/src/core/state'
 import { closePosition, submit, type Terms } from '../../../../api/web/src/core/trading'
 import { storeAttempt, storedAttempts } from '../../../../api/web/src/core/unanswered'
+import { t } from '../../../../api/web/src/core/words'
 
 const BUY: Terms = { instrument_id: 'SHFE.cu2701', direction: 'BUY', offset: 'OPEN', volume: 1, price: 70_000 }
 const executed = new Set<string>() // the keys that the exchange has seen
@@ -16,11 +17,13 @@ let now_ms = 1e12
 let users = 0
 let token = TOKEN
 let questions = 0
+let lastQuestion = ''
 let agrees = false
 
 Date.now = () => now_ms
-globalThis.confirm = () => {
+globalThis.confirm = (question = '') => {
   questions++
+  lastQuestion = question
   return agrees
 }
 
@@ -185,6 +188,29 @@ test('a question about an earlier payment does not take the key from one that is
   assert.equal(executed.size, 1)
   await payAgain()
   assert.equal(executed.size, 2)
+})
+
+const callsPaymentOwn = () => lastQuestion.includes(t('probablyOwnPayment', '').trim())
+
+for (const [hours, isOwn] of [[23, true], [25, false]] as const)
+  test(`an attempt ${hours} hours ago ${isOwn ? 'may' : 'cannot'} be the payment in the question`, async () => {
+    await loseResponse(() => callOnce('/api/account/deposit', { account_id: 'A', amount: 700 }))
+    now_ms += hours * 3_600_000
+    serveBookedPayment(1.8e18)
+    await assert.rejects(payAgain, Declined)
+    assert.equal(callsPaymentOwn(), isOwn)
+  })
+
+test('an unanswered attempt that a confirmed one has replaced is not mentioned again', async () => {
+  let isLost = true
+  serveBookedPayment(1.8e18, () => isLost)
+  agrees = true
+  await assert.rejects(payAgain, UnknownOutcome)
+  isLost = false
+  now_ms += 3_600_000
+  await payAgain()
+  await payAgain()
+  assert.equal(callsPaymentOwn(), false)
 })
 
 for (const applied_index of [12, undefined])
