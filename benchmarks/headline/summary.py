@@ -16,7 +16,7 @@ from benchmarks.report import Figure
 WINDOW_S: Final = 10
 TITLES: Final = {
     "sustained": "batches of 100",
-    "json": "JSON batches from an older client, in a short run",
+    "json": "batches from the release's client, in a short run",
     "alone": "batches of 100 on one node alone",
     "singles": "single orders on 50 sockets",
     "offered": "5,000 per second offered",
