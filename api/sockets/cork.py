@@ -21,9 +21,11 @@ class _Cork(threading.local):
     """
 
     holders: list[Holder] | None = None
+    large_bytes = 0  # the size of the large writes inside it (`api.sockets.outbox`)
 
     def __enter__(self) -> None:
         self.holders = []
+        self.large_bytes = 0
 
     def __exit__(self, *_: object) -> None:
         holders, self.holders = self.holders, None

@@ -2,7 +2,9 @@
 
 `write` never blocks a publisher. The queue is limited, and a client that does not read is disconnected.
 
-Under the `CORK`, small writes are held and then sent together. This module is compiled (`node.host.native`).
+Under the `CORK`, small writes are held and then sent together. Large writes beyond `LARGE_BYTES_MAX` are postponed, and
+their sockets take turns: copying megabytes to each of a user's 200 sockets would keep a leader from its heartbeats.
+This module is compiled (`node.host.native`).
 """
 
 from __future__ import annotations
@@ -23,15 +25,27 @@ from qaexchange.tls_stream import TlsStream
 OUTBOX_BYTES_MAX: Final = 1_048_576
 WRITE_MAX: Final = 262_144  # bytes joined into one system call
 HELD_BYTES_MAX: Final = 16_384  # per socket; with more, a system call is cheap in comparison
+LARGE_BYTES_MAX: Final = 8_388_608  # of all writes of at least `WRITE_MAX` bytes under one `CORK`
 
 _AWAKE: Final = trio.Event()  # stands in until `run` first waits
 _AWAKE.set()
+_TURN: Final[trio.lowlevel.RunVar[trio.Lock]] = trio.lowlevel.RunVar("api.sockets.outbox.turn")
 
 Data = bytes | memoryview  # remainders are views, because hundreds of sockets may share the same megabytes
 
 
 def _nothing() -> None:
     pass
+
+
+def _turn() -> trio.Lock:
+    """Return the lock that lets only one socket send its postponed data in each pass of the event loop."""
+    try:
+        return _TURN.get()
+    except LookupError:
+        lock = trio.Lock()
+        _TURN.set(lock)
+        return lock
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -97,6 +111,7 @@ class Outbox(BaseOutbox):
         self._held = b""  # data held back to be sent in one write; it goes before any later data
         self._nursery: trio.Nursery | None = None
         self._is_draining = False
+        self._is_postponed = False  # the kernel has not been offered the queue yet, so the limit does not apply
 
     def start(self, nursery: trio.Nursery) -> None:
         """Send queued data in a task of `nursery` that exists only while there is some. Most sockets never need it."""
@@ -125,6 +140,9 @@ class Outbox(BaseOutbox):
             return
         if self._held:
             self.release()
+        if holders is not None and not self._queue and len(data) >= WRITE_MAX:
+            self._is_postponed = CORK.large_bytes >= LARGE_BYTES_MAX
+            CORK.large_bytes += len(data)
         self._write(data)
 
     def release(self) -> None:
@@ -147,15 +165,19 @@ class Outbox(BaseOutbox):
         if self.closed or self.overflowed:
             return
         if not self._queue:
-            sent = self._send(data)
-            if sent == len(data) or self.closed:
-                return
-            data = memoryview(data)[sent:]
-            self._begun = sent > 0 or self._tls is not None
+            if not self._is_postponed:
+                sent = self._send(data)
+                if sent == len(data) or self.closed:
+                    return
+                data = memoryview(data)[sent:]
+                self._begun = sent > 0 or self._tls is not None
             self._wake_writer()
         self._queue.append(data)
         self.queued_bytes += len(data)
-        if self.queued_bytes > self._limit:
+        self._check_limit()
+
+    def _check_limit(self) -> None:
+        if self.queued_bytes > self._limit and not (self._is_postponed or self.overflowed):
             self.overflowed = True
             self._on_overflow()
 
@@ -178,6 +200,11 @@ class Outbox(BaseOutbox):
                 await self._wake.wait()
 
     async def _drain(self) -> None:
+        if self._is_postponed:
+            async with _turn():
+                self._is_postponed = False
+                self._write_queued()
+                self._check_limit()
         while self._queue:
             try:
                 await trio.lowlevel.wait_writable(self._socket)

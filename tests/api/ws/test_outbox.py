@@ -5,13 +5,15 @@ from __future__ import annotations
 import random
 import socket
 import tracemalloc
+from contextlib import ExitStack
+from functools import partial
 from unittest import mock
 
 import pytest
 import trio
 
 from api.sockets.cork import CORK
-from api.sockets.outbox import HELD_BYTES_MAX, Outbox
+from api.sockets.outbox import HELD_BYTES_MAX, LARGE_BYTES_MAX, WRITE_MAX, Outbox
 
 MESSAGE = random.Random(1).randbytes(4_000_000)  # larger than the kernel's buffer
 
@@ -56,3 +58,56 @@ async def test_the_cork_joins_small_writes_and_keeps_their_order() -> None:
                     outbox.close()
                     outbox.write(b"too late")
         assert far.makefile("rb").read() == b"event, response, small, " + large + b"last"
+
+
+def open_outboxes(stack: ExitStack, count: int, limit: int, overflowed: list[int]) -> list:
+    """Return outboxes, each with the stream from which its client reads."""
+    pairs = []
+    for number in range(count):
+        ours, theirs = (trio.SocketStream(stack.enter_context(end)) for end in trio.socket.socketpair())
+        outbox = Outbox(ours, limit=limit, on_overflow=partial(overflowed.append, number))
+        stack.callback(outbox.close)
+        pairs.append((outbox, theirs))
+    return pairs
+
+
+async def test_large_writes_to_many_sockets_take_turns_and_still_overflow() -> None:
+    """A cancel of 10,000 orders goes to each of its user's sockets, and must not delay the leader's heartbeats."""
+    overflowed = []
+    with ExitStack() as stack:
+        pairs = open_outboxes(stack, 20, WRITE_MAX, overflowed)
+        async with trio.open_nursery() as nursery:
+            with CORK:
+                for outbox, _ in pairs:
+                    outbox.start(nursery)
+                    outbox.write(MESSAGE)
+            assert (len(overflowed) - 1) * len(MESSAGE) < LARGE_BYTES_MAX
+            with trio.fail_after(30):
+                while (before := len(overflowed)) < len(pairs):
+                    await trio.lowlevel.checkpoint()
+                    assert len(overflowed) - before <= 2  # this task may run first in one pass and last in the next
+            nursery.cancel_scope.cancel()
+    assert sorted(overflowed) == list(range(len(pairs)))
+
+
+async def test_a_postponed_write_arrives_whole_and_before_later_ones() -> None:
+    overflowed = []
+    expected = b"before" + MESSAGE + b"after" + b"later"
+    with ExitStack() as stack:
+        pairs = open_outboxes(stack, 6, len(MESSAGE), overflowed)
+        async with trio.open_nursery() as nursery:
+            with CORK:
+                for outbox, _ in pairs:
+                    outbox.start(nursery)
+                    outbox.write(b"before")
+                    outbox.write(MESSAGE)
+                    outbox.write(b"after")
+            assert pairs[-1][0].queued_bytes > len(MESSAGE)  # above the limit, but the kernel will take a part
+            for outbox, _ in pairs:
+                outbox.write(b"later")
+            for _, client in pairs:
+                received = bytearray()
+                while len(received) < len(expected):
+                    received += await client.receive_some()
+                assert received == expected
+    assert not overflowed
