@@ -78,8 +78,10 @@ class OrderList(WholeList):
     async def _resident_before(self, time_ns: int) -> list[Order]:
         """Return the orders in memory that were placed before a time."""
         resident: list[Order] = []
+        yielded_at = 0
         for account in self.accounts:
-            if resident:
+            if len(resident) - yielded_at >= pagination.ROWS_PER_SLICE:  # each turn takes long on a busy node
+                yielded_at = len(resident)
                 await trio.lowlevel.checkpoint()
             older = [*takewhile(lambda order: order.insert_ns < time_ns, account.orders.values())]
             request_cost.count_scanned(len(older))

@@ -6,16 +6,18 @@ import math
 from collections.abc import AsyncIterator
 from itertools import count, product
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest import mock
 
 import msgspec
 import pytest
 import trio
+import trio.testing
 
 from api.backend import handlers
 from api.ports import QueryRefused, Requester
-from api.queries import whole_lists
+from api.queries import evicted_orders, pagination, whole_lists
 from api.workers import pool as workers_pool
 from api.ws import pipeline
 from node.exchange import types
@@ -278,3 +280,17 @@ async def test_the_iterators_miss_and_repeat_nothing(tmp_path: Path, monkeypatch
 
         listed, traded = await trio.to_thread.run_sync(blocking)
         assert listed == traded and (listed[0], listed[7:]) == (added.order_id, expected)
+
+
+async def test_a_list_of_many_accounts_yields_by_rows_and_not_by_accounts() -> None:
+    """Each turn of a busy node takes tens of milliseconds, so one for each of 1,000 accounts took half a minute."""
+
+    async def scan(orders_each: int) -> int:
+        account = SimpleNamespace(orders=dict.fromkeys(range(orders_each), SimpleNamespace(insert_ns=1)))
+        orders = evicted_orders.OrderList(mock.Mock(), [account] * 1_000, whole_lists.Range())
+        return len(await orders._resident_before(2))
+
+    with trio.testing.assert_no_checkpoints():
+        assert await scan(1) == 1_000
+    with trio.testing.assert_checkpoints():
+        assert await scan(10) == 10_000 > pagination.ROWS_PER_SLICE
