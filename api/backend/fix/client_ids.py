@@ -87,7 +87,10 @@ class ClientIds:
             since_ns = min(since_ns, (first_sent_s - CLOCK_SKEW_S_MAX) * 10**9)
             complete_ns = max(complete_ns, stream.created_ns)
         used = stream.ids.get(name)
-        known = [Earlier(*used)] if used else self._from_accounts(name, complete_ns)
+        known = [Earlier(*used)] if used else []
+        # A user can have 1,000 accounts, so they are searched only if a match could count below.
+        if not used and (self._has_gaps() or complete_ns >= since_ns or name in stream.live):
+            known = self._from_accounts(name, complete_ns)
         if message.get("97") == "Y":  # or from another session, for which this one stands in
             known += sorted(self._from_anywhere(name), key=lambda one: -one.time_ns)
         for found in known:
