@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from chaos.checkers.base import Checker
 from chaos.records.evidence import Step
-from chaos.records.history import AnyRecord, Done, Restored, Seen
+from chaos.records.history import AnyRecord, Done, Restored, Seen, Setup
 
 
 class Replicas(Checker):
@@ -21,6 +21,7 @@ class Replicas(Checker):
         self._leaders: dict[int, tuple[str, int]] = {}  # term → leader, line
         self._restored: dict[int, tuple[str, int]] = {}  # index → state hash and line, until the replay reaches it
         self._replayed = False
+        self._is_attached = False
         self._latest: dict[str, tuple[Seen, int]] = {}  # node → its last report, line
 
     def record(self, line: int, record: AnyRecord) -> None:
@@ -35,9 +36,12 @@ class Replicas(Checker):
             self._compare(record.log_index, record.state_hash, record.node, line)
         elif isinstance(record, Restored):
             self._restored[record.applied_index] = record.state_hash, line
+        elif isinstance(record, Setup):
+            self._is_attached = record.is_attached
 
     def _check_build(self, seen: Seen, line: int) -> None:
-        before, since = self._latest.get(seen.node, (seen, line))
+        at_start = seen if self._is_attached else Seen(0, seen.node)  # a deployed node may have failed before the run
+        before, since = self._latest.get(seen.node, (at_start, line))
         self._latest[seen.node] = seen, line
         if seen.compiled_failed is None:  # an older run, which did not record the reason
             failed = bool(before.compiled) and seen.compiled is False

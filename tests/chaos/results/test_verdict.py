@@ -25,7 +25,7 @@ from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
 from chaos.records import watch
 from chaos.records.evidence import LOG, Evidence, Step
-from chaos.records.history import Held
+from chaos.records.history import Held, Seen, Setup
 from chaos.results.verdict import VERDICT, Figure, judge
 from chaos.workload import Size
 from node.exchange.events import Event, OrderAccepted, OrderCancelled, TradeExecuted
@@ -59,6 +59,14 @@ def test_only_a_failure_of_compiled_code_makes_an_interpreted_node_a_violation()
         status = view("n1", compiled=reason is None, interpreted_because=reason)
         checker.record(line, watch.seen(line, PollResult(NODES[0], status)))
     assert [violation.lines for violation in checker.violations] == [(2, 3)]
+
+
+@pytest.mark.parametrize(("is_attached", "violations"), [(False, 1), (True, 0)])
+def test_compiled_code_that_failed_before_the_first_poll_counts_unless_attached(is_attached, violations) -> None:
+    checker = Replicas()
+    checker.record(1, Setup(0, {}, is_attached=is_attached))
+    checker.record(2, Seen(0, "n1", state_hash="00", compiled=False, compiled_failed=True))
+    assert len(checker.violations) == violations
 
 
 def test_run_is_checked_from_a_snapshot_if_the_log_starts_late(run: Path, tmp_path: Path) -> None:
@@ -454,7 +462,6 @@ def a_node_that_falls_back_to_interpreted(lines: list[Line]) -> None:
 
 def a_node_that_falls_back_in_a_run_of_an_older_release(lines: list[Line]) -> None:
     last = list(find(lines, "seen"))[-1]
-    last.pop("compiled_failed", None)
     lines += [{**last, "compiled": True}, {**last, "compiled": False}]
 
 
