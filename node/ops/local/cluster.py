@@ -151,7 +151,10 @@ class LocalCluster:
     # --- starting and stopping ---------------------------------------------------------------------------------------
 
     def start(self, *names: str) -> None:
-        """Start the named nodes, or all. Raises LocalClusterError if an address is in use or a node is running."""
+        """Start the named nodes, or all. Raises LocalClusterError if an address is in use or a node is running.
+
+        A restart blocks for up to `ORPHAN_GRACE_S` while an address is in use.
+        """
         for node in self._select(names):
             if self.is_running(node.name):
                 raise LocalClusterError(f"{node.name} is already running (pid {self.pid(node.name)})")
