@@ -112,6 +112,7 @@ class Outbox(BaseOutbox):
         self._nursery: trio.Nursery | None = None
         self._is_draining = False
         self._is_postponed = False  # the kernel has not been offered the queue yet, so the limit does not apply
+        self._excused_bytes = 0  # queued behind a postponed write; they raise the limit until the queue is empty
 
     def start(self, nursery: trio.Nursery) -> None:
         """Send queued data in a task of `nursery` that exists only while there is some. Most sockets never need it."""
@@ -172,12 +173,18 @@ class Outbox(BaseOutbox):
                 data = memoryview(data)[sent:]
                 self._begun = sent > 0 or self._tls is not None
             self._wake_writer()
+        elif self._is_postponed:
+            self._excused_bytes += len(data)
         self._queue.append(data)
         self.queued_bytes += len(data)
         self._check_limit()
 
     def _check_limit(self) -> None:
-        if self.queued_bytes > self._limit and not (self._is_postponed or self.overflowed):
+        if self._is_postponed:
+            is_over = self._excused_bytes > LARGE_BYTES_MAX
+        else:
+            is_over = self.queued_bytes > self._limit + self._excused_bytes
+        if is_over and not self.overflowed:
             self.overflowed = True
             self._on_overflow()
 
@@ -234,6 +241,7 @@ class Outbox(BaseOutbox):
                 queue.appendleft(memoryview(chunk)[sent:])
                 return
             self._begun = False
+        self._excused_bytes = 0
         self._notice_drained()
 
     def _send(self, data: Data) -> int:

@@ -107,7 +107,28 @@ async def test_a_postponed_write_arrives_whole_and_before_later_ones() -> None:
                 outbox.write(b"later")
             for _, client in pairs:
                 received = bytearray()
-                while len(received) < len(expected):
-                    received += await client.receive_some()
+                with trio.fail_after(30):
+                    while len(received) < len(expected):
+                        received += await client.receive_some()
                 assert received == expected
     assert not overflowed
+
+
+@pytest.mark.parametrize(("messages", "expected"), [(2, []), (3, [3])])
+async def test_writes_behind_a_postponed_one_have_a_limit_of_their_own(messages, expected) -> None:
+    """The client is not to blame for what piles up while its socket waits for its turn."""
+    overflowed = []
+    with ExitStack() as stack:
+        pairs = open_outboxes(stack, 4, len(MESSAGE), overflowed)
+        postponed, client = pairs[3]
+        async with trio.open_nursery() as nursery:
+            with CORK:
+                for outbox, _ in pairs:
+                    outbox.start(nursery)
+                    outbox.write(MESSAGE)
+            for _ in range(messages):
+                postponed.write(MESSAGE)
+            with trio.fail_after(30):
+                await client.receive_some()
+            nursery.cancel_scope.cancel()
+    assert overflowed == expected
