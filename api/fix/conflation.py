@@ -6,7 +6,7 @@ and connection is free. FIX also allows more than one, so their updates are char
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import trio
@@ -24,10 +24,11 @@ BATCH: Final = 25  # charged subscriptions that catch up before other tasks run
 class Conflation:
     """Sends one connection's order book updates. A task must execute `run` while the connection is open."""
 
-    def __init__(self, sender: Sender, rows: Buckets, user_id: str) -> None:
+    def __init__(self, sender: Sender, rows: Buckets, user_id: str, turn: Callable[[], Awaitable[None]]) -> None:
         self._sender = sender
         self._rows = rows
         self._user_id = user_id
+        self._turn = turn
         self._left_out: dict[object, tuple[bool, Callable[[], bool]]] = {}  # the arguments of `leave_out`, oldest first
         self._work = trio.Event()
 
@@ -62,6 +63,7 @@ class Conflation:
                 # Sleep only once, so that the user's connections take turns.
                 await trio.sleep(self._rows.of(self._user_id).take(0))
                 await self._sender.drained()
+                await self._turn()
                 with CORK:
                     self._catch_up()
 

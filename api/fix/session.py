@@ -86,7 +86,8 @@ class Session:
         self._sender = Sender(services.context, gateway, stream, outbox, header, self.abort)
         self._orders = OrderEntry(services, gateway, caller, stream, self._sender)
         self._delivery = Delivery(services.context, gateway, stream, self._sender, outbox)
-        self._conflation = Conflation(self._sender, services.rates.update_rows, caller.user_id)
+        turn = services.context.replica.turn
+        self._conflation = Conflation(self._sender, services.rates.update_rows, caller.user_id, turn)
         self._market = MarketData(feeds, caller, self._sender.send, self._conflation)
         self._reads = Queries(services, gateway, caller, stream)
         self._queries = {**self._reads.by_type, **self._market.by_type}

@@ -71,7 +71,7 @@ AUTH_EXTENSIONS_MAX: Final = 5  # further timeouts, while it is this node that k
 UNANSWERED_PINGS_MAX: Final = 2
 LAST_REPLIES_S: Final = 2.0  # how long a socket whose token has expired waits for the replies that it owes
 RESUME_CHUNK: Final = 500  # events resent per batch
-RESET_ORDERS_MAX: Final = 500  # live orders in a reset; clients fetch the rest with query_orders
+RESET_ORDERS_MAX: Final = 500  # live orders in a reset; clients list the rest by cursor
 KEY_SCOPE_ERROR: Final = (
     "session: your key may not cancel orders, so it cannot use cancel on disconnect or take over a session; omit "
     "the session name"
@@ -424,10 +424,11 @@ class Session:
         """
         assert self._caller is not None
         user_id = self._caller.user_id
-        while seq != (newest := self._backend.ask(NewestEvent(user_id))) and not self._connection.gone:
+        while seq != self._backend.ask(NewestEvent(user_id)) and not self._connection.gone:
+            await self._context.replica.turn()  # or many resuming sockets would keep the leader from its heartbeats
             missed = self._backend.ask(Events(user_id, seq, RESUME_CHUNK))
             if missed is None:
-                seq = await self._reset(seq, newest)
+                seq = await self._reset(seq, self._backend.ask(NewestEvent(user_id)))
                 continue  # with the events that occurred while the reset was built
             self._connection.send_frame(to_broadcast(missed).frames(self._connection.codec))
             seq += len(missed.events)

@@ -62,6 +62,7 @@ class Subscriptions:
         self._backend = services.backend
         self._market = services.market
         self._rows = services.rates.rows
+        self._turn = services.context.replica.turn
         self._connection = connection
         self._nursery = nursery
         self._feeds: dict[str, dict[FeedKey, Feed | None]] = {}  # by instrument; None until `_catch_up` opens it
@@ -261,6 +262,7 @@ class Subscriptions:
         """
         while self._left_out or self._unopened:
             await self._connection.outbox.drained()
+            await self._turn()
             self._market.klines.publish_closed()  # or an open bar could overtake them
             self._flush()
             if self._unopened:  # even if others wait, because a slow client may never catch up with those

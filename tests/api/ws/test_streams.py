@@ -20,6 +20,7 @@ from api.queries import state as queries_state
 from api.sockets.encoding import Update
 from api.ws import private_events, session
 from api.ws.private_events import to_broadcast
+from consensus.loop import scheduler
 from node.exchange.codec import encode_command
 from node.exchange.commands import CancelAll, Command, Deposit, OpenAccount, PlaceOrder, RegisterUser
 from node.exchange.machine import Machine
@@ -112,6 +113,37 @@ async def test_a_long_backlog_does_not_starve_other_tasks(node: Node, monkeypatc
             dense(await trader.events(trader.welcome["event_seq"]), 0)
         nursery.cancel_scope.cancel()
     assert sum(in_one_turn) > 20 and max(in_one_turn) <= 2
+
+
+async def test_resuming_sockets_share_the_time_between_two_consensus_steps(node, monkeypatch) -> None:
+    """Forty sockets that were each 10,000 events behind used to cause an election."""
+    alice, account = await node.add_trader("alice", cash=10**8)
+    async with Trader.connect(node, alice) as trader:
+        await trader.send([{"type": "submit_order", **order(account)} for _ in range(100)])
+        await trader.reply()
+    since, renew, in_one_step = private.UserStream.since, scheduler.Scheduler.renew, [0]
+
+    def count(*args: Any) -> Any:
+        in_one_step[-1] += 1
+        return since(*args)
+
+    def step(self: scheduler.Scheduler) -> None:
+        in_one_step.append(0)
+        renew(self)
+
+    async def resume() -> None:
+        async with Trader.connect(node, alice, resume_from=0) as trader:
+            dense(await trader.events(trader.welcome["event_seq"]), 0)
+
+    monkeypatch.setattr(private.UserStream, "since", count)
+    monkeypatch.setattr(scheduler.Scheduler, "renew", step)
+    monkeypatch.setattr(scheduler, "BUDGET_S", 0.0)  # the first time slice uses it up
+    monkeypatch.setattr(session, "RESUME_CHUNK", 10)
+    async with trio.open_nursery() as nursery:
+        for _ in range(5):
+            nursery.start_soon(resume)
+    assert sum(in_one_step) >= 50
+    assert max(in_one_step) == 1
 
 
 async def test_a_resuming_client_that_does_not_read_is_disconnected(tmp_path: Path) -> None:
