@@ -301,7 +301,7 @@ LIMITS: Final = (
     LimitSpec("subscribed_at_once", "instruments in one `subscribe`, if their names fit into one message", SOCKET,
               requests.INSTRUMENTS_PER_MESSAGE_MAX, REFUSED),
     LimitSpec("reset_orders", "open orders in a `reset`", SOCKET, session.RESET_ORDERS_MAX,
-              "the newest are included; use `query_orders` for the rest"),
+              "the newest are included; list the rest by cursor"),
     LimitSpec("fix_subscriptions", "FIX: subscribed instruments", SOCKET, fix_market_data.SUBSCRIPTIONS_MAX, REFUSED),
     LimitSpec("fix_repeats", "FIX: subscriptions that repeat another", SOCKET, fix_market_data.REPEATS_MAX, REFUSED),
     LimitSpec("diff_quotes", "DIFF: instruments with subscribed quotes", SOCKET, market.QUOTES_MAX, NOTIFIED),

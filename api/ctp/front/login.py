@@ -17,6 +17,7 @@ from api.ctp.records.common import is_visible
 from api.ctp.records.errors import NO_ACCOUNT, Refusal
 from qaexchange import Account, NotFound, Order, Trade, TradingSocket, TrioClient, Unavailable
 from qaexchange.bodies.credentials import KEY_FORM
+from qaexchange.live_orders import read_live_orders
 from qaexchange.paging import PAGE_SIZE
 
 log = logging.getLogger(__name__)
@@ -82,7 +83,7 @@ class Login:
         # Trades come first, so that no order is older than its trades.
         trades = await self._since(since_ns, client.trades, "iter_trades", TRADES_IN_MEMORY)
         placed = await self._since(since_ns, client.orders, "iter_orders", ORDERS_IN_MEMORY)
-        older = await all_pages(partial(client.orders, account_id, alive=True, end_ns=since_ns)) if since_ns else []
+        older = await read_live_orders(partial(client.orders, account_id, end_ns=since_ns)) if since_ns else []
         orders = {order.order_id: order for order in (*placed, *older) if is_visible(order.instrument_id)}
         fills = {
             (fill.order_id, fill.trade_id): fill

@@ -93,7 +93,7 @@ class Client:
         return [Body(instrument_id=NAME, **{f"volume_{side}": value for side, value in sides.items()})]
 
     def orders(self, *_: object, **__: object) -> Body:
-        return Body(items=list(self.resting.values()))
+        return Body(items=list(self.resting.values()), total=len(self.resting))
 
     def submit(self, new: Any) -> Body:
         order = self.resting[name] = Body(

@@ -72,7 +72,8 @@ class Market(Client):
         return [position]
 
     def orders(self, *_, **__):
-        return Body(items=[order for order in self.resting.values() if order.alive])
+        live = [order for order in self.resting.values() if order.alive]
+        return Body(items=live, total=len(live))
 
     def order(self, order_id):
         return self.resting.get(order_id) or Body(client_order_id="")  # a manual order

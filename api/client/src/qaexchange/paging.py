@@ -78,6 +78,7 @@ class Iterators:
         self,
         account_id: str,
         *,
+        alive: bool | None = None,
         instrument_id: str | None = None,
         start_ns: int | None = None,
         end_ns: int | None = None,
@@ -85,9 +86,10 @@ class Iterators:
     ) -> Items[Order]:
         """Iterate over every order that an account has placed so far, newest first, each exactly once.
 
+        `alive` selects only live or only finished orders.
         Raises Unavailable if the leader's history is incomplete until the timeout, unless `allow_gaps` is set.
         """
-        filters = {"instrument_id": instrument_id, "start_ns": start_ns, "end_ns": end_ns}
+        filters = {"alive": alive, "instrument_id": instrument_id, "start_ns": start_ns, "end_ns": end_ns}
         return Items(self, f"/api/order/account/{quote(account_id, safe='')}", OrderPage, filters, allow_gaps)
 
     def iter_trades(

@@ -4,6 +4,7 @@ import type { Account, Announcement, Instrument, Message, Order, Position, Tick,
 import { watchBook } from './books'
 import { price } from './format'
 import { fetchInstruments, instrumentOf, instruments, setListed } from './instruments'
+import { fetchLiveOrders } from './liveOrders'
 import { preference, privateSignal, readPreference } from './storage'
 import { throttled } from './throttle'
 import { call, ApiError, setToken, token, user } from './session'
@@ -145,20 +146,6 @@ export const funds = computed(() => {
 
 let backlog: Message[] | undefined // messages received while the initial state is loading
 
-/** Fetch all of a user's working orders. The result may contain duplicates. */
-async function fetchWorkingOrders(id: string): Promise<Order[]> {
-  const fetchPage = (page: number) =>
-    call<{ orders: Order[]; total: number }>('GET', `/api/order/user/${id}?alive=true&page_size=${PAGE}&page=${page}`)
-  let { orders: found, total } = await fetchPage(1)
-  for (let page = 2; (page - 1) * PAGE < total; page++) {
-    const next = await fetchPage(page)
-    const shifted = next.total < total ? (await fetchPage(page - 1)).orders : [] // orders that ended meanwhile moved others to the previous page
-    found = [...found, ...shifted, ...next.orders]
-    total = next.total
-  }
-  return found
-}
-
 let mayHaveMissed = false // the socket has not been live all the time since the last load
 let isMarketStale = true // a reconnect leaves the long list of instruments to `refresh`
 
@@ -202,7 +189,7 @@ async function load(withMarket: boolean): Promise<void> {
     call<{ accounts: Account[] }>('GET', `/api/user/${id}/accounts`),
     own('position') as Promise<{ positions: Position[] }>,
     mayList('Orders') ? (own('order/user', `?page_size=${PAGE}`) as Promise<{ orders: Order[] }>) : { orders: [] },
-    mayList('Orders') ? fetchWorkingOrders(id) : [],
+    mayList('Orders') ? fetchLiveOrders(id) : [],
     mayList('Trades') ? (own('trades/user', `?page_size=${PAGE}`) as Promise<{ trades: Trade[] }>) : { trades: [] },
     call<{ announcements: Announcement[] }>('GET', '/api/announcements?only_active=true&page_size=20'),
     market,

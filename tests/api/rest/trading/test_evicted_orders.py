@@ -294,3 +294,20 @@ async def test_a_list_of_many_accounts_yields_by_rows_and_not_by_accounts() -> N
         assert await scan(1) == 1_000
     with trio.testing.assert_checkpoints():
         assert await scan(10) == 10_000 > pagination.ROWS_PER_SLICE
+
+
+@pytest.mark.integration
+async def test_the_iterator_of_live_orders_skips_none_when_another_ends(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(paging, "PAGE_SIZE", 2)
+    async with exchange(tmp_path) as cluster:
+        node = await cluster.leader()
+        alice, hers = await node.add_trader("alice")
+        await bid(node, hers)
+        numbers = [await bid(node, hers, cancel=False) for _ in range(5)]
+        async with TrioClient([member.api_url for member in cluster.members], timeout_s=100) as trader:
+            trader.use_token(node.token(alice))
+            orders = aiter(trader.iter_orders(hers, alive=True))
+            seen = [await anext(orders)]
+            await node.apply(CancelOrder(hers, numbers[-1]))
+            seen += [order async for order in orders]
+    assert [order.order_id for order in seen] == [f"O{number:010d}" for number in reversed(numbers)]

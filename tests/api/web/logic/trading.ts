@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { beforeEach, test } from 'node:test'
 import { pendingConditionals, protectPosition } from '../../../../api/web/src/core/conditionals'
 import { actionOf, isTyping, oneKeyOrders, rebind } from '../../../../api/web/src/core/keys'
+import { fetchLiveOrders } from '../../../../api/web/src/core/liveOrders'
 import { notifications, toasts } from '../../../../api/web/src/core/notifications'
 import { startReports } from '../../../../api/web/src/core/reports'
 import { token } from '../../../../api/web/src/core/session'
@@ -198,4 +199,15 @@ test('an order does not wait for a dry run that gets no answer', async (context)
     context.mock.timers.tick(100)
   }
   assert.equal(writes.filter(([, body]) => body.client_order_id).length, 1)
+})
+
+test('no live order is skipped if more than a page of others ends between two requests', async () => {
+  let live = Array.from({ length: 900 }, (_, number) => ({ order_id: `O${number}` }))
+  exchange.answer = (_request, _body, query) => {
+    const size = Number(query.get('page_size'))
+    const first = (Number(query.get('page')) - 1) * size
+    if (first > 450 && live.length === 900) live = live.slice(450)
+    return { orders: live.slice(first, first + size), total: live.length }
+  }
+  assert.deepEqual((await fetchLiveOrders('U1')).slice(450), live)
 })

@@ -11,11 +11,12 @@ from itertools import count, dropwhile, takewhile
 from typing import Any, Final
 
 from qaexchange import errors, models
+from qaexchange.live_orders import LiveOrders
+from qaexchange.paging import PAGE_SIZE
 from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.marks import Mark, Marks, parse
 from qaexchange.sync_client import SyncClient
 
-PAGE_SIZE: Final = 200
 LISTED_MAX: Final = 1_000  # trades that are read page by page; more are read by cursor, with a longer timeout
 
 
@@ -41,8 +42,12 @@ class AccountReader:
         self._fills_ns = 0  # the time of the newest of those fills
         self.bookmark = Bookmark(0)  # after the last trade that was read
 
-    def live_orders(self) -> Iterator[models.Order]:
-        return self._pages(partial(self._client.orders, alive=True))
+    def live_orders(self) -> list[models.Order]:
+        orders = LiveOrders()
+        fetch = partial(self._client.orders, alive=True)
+        while not orders.is_complete:
+            orders.add(self._ask(fetch, self._account_id, page=orders.page, page_size=orders.page_size))
+        return orders.newest_first()
 
     def own_order_ids(self) -> list[str]:
         """Return the ids of the live orders that any run of this strategy has placed."""

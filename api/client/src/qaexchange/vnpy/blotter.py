@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
@@ -24,6 +25,7 @@ from vnpy.trader.object import OrderData, OrderRequest, TradeData
 
 from qaexchange import models as m
 from qaexchange.errors import BadRequest, ClientError, NotFound, Rejected
+from qaexchange.live_orders import read_live_orders
 from qaexchange.rest import TrioClient
 from qaexchange.vnpy import translation
 from qaexchange.websocket.ticket import Ticket
@@ -116,7 +118,7 @@ class Blotter:
             trades = await _all(self._client.trades, self._account_id, start_ns=self._traded_ns)
         ended = await self._client.orders(self._account_id, alive=False, page_size=PAGE)
         ended.items = [order for order in ended.items if order.update_time_ns > began_ns]
-        live = await _all(self._client.orders, self._account_id, alive=True)
+        live = await read_live_orders(partial(self._client.orders, self._account_id))
         stops = await _all(self._client.conditionals, self._account_id, status="PENDING")
         for stop in stops:
             self._adopt(stop, ended.items, live)
