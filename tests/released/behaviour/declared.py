@@ -18,10 +18,4 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = [
-    Declared("diff_orders/next login/trades/*/seqno", "is now its trade number", Shows.AT_ONCE),
-    Declared("*/withdraw_quota", "leaves room for resting orders"),
-    Declared("*/WithdrawQuota", "leaves room for resting orders"),
-    Declared("product_codes/own contract/data/warning", "had no price limits and never expired", Shows.AT_ONCE),
-    Declared("*/key reused, rejected/error/outcome", "outcome now covers the key", Shows.AT_ONCE),
-]
+DECLARED: list[Declared] = []
