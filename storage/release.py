@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import Final
 
-RELEASE: Final = "0.20.0"
+RELEASE: Final = "0.21.0"
 
 
 def release_order(release: str) -> list[tuple[int, str]]:

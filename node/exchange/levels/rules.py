@@ -607,8 +607,16 @@ FIFTEEN: Final = FOURTEEN._replace(
     audits_outcomes=True,
     reports_removed_quotes=True,
 )
+SIXTEEN: Final = FIFTEEN._replace(
+    level=16,
+    release="0.21.0",
+    corrects=(
+    ),
+)
 
-LEVELS: Final = (ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN, FIFTEEN)
+LEVELS: Final = (
+    ONE, TWO, THREE, FOUR, FIVE, SIX, SEVEN, EIGHT, NINE, TEN, ELEVEN, TWELVE, THIRTEEN, FOURTEEN, FIFTEEN, SIXTEEN,
+)
 FIRST: Final = LEVELS[0]
 NEWEST: Final = LEVELS[-1]
 
