@@ -1,14 +1,27 @@
-"""Permission checks for sockets. Every denial goes to the audit trail, as it does over REST."""
+"""Authentication and permission checks for sockets. Every denial goes to the audit trail, as it does over REST."""
 
 from __future__ import annotations
 
 from typing import NoReturn
 
 from api.backend.interface import Backend
-from api.backend.queries import RecordDenial
+from api.backend.queries import CatchUp, Identify, IdentifyTicket, ReadNow, RecordDenial
 from api.backend.values import Caller
-from api.errors import Forbidden
+from api.errors import Forbidden, Unauthenticated
 from api.identity.permissions import Allow
+
+
+async def authenticate(backend: Backend, credential: Identify | IdentifyTicket) -> Caller:
+    """Return the user of a token or API key, as a leader that has caught up sees it.
+
+    Raises Unauthenticated or Forbidden, or another ApiError if this node cannot judge the credential now.
+    """
+    await backend.do(CatchUp(), credential)
+    try:
+        return backend.ask(credential)
+    except Unauthenticated:
+        await backend.do(ReadNow())  # a leader that was replaced does not know the newest credentials
+        raise
 
 
 def authorize(backend: Backend, caller: Caller, allow: Allow, request: str) -> None:

@@ -128,7 +128,7 @@ class LocalBackend:
             ),
         }
         self._operations: dict[type, Callable[[Any], Awaitable[Any]]] = {
-            backend_queries.Prefetch: self._look_up,
+            backend_queries.CatchUp: self._catch_up,
             backend_queries.ReadNow: self._read_now,
             backend_queries.PrepareQuotes: self._prepare_quotes,
             backend_queries.PrepareChart: lambda asked: backend_history.prepare_chart(context, asked.instrument_id),
@@ -287,8 +287,9 @@ class LocalBackend:
             data = await handlers.from_history(self._context, principal, request, operation.wait_s)
         return QueryResponse(id=request.id, success=True, data=data)
 
-    async def _look_up(self, _work: backend_queries.Prefetch) -> None:
-        pass
+    async def _catch_up(self, _work: backend_queries.CatchUp) -> None:
+        if await self._context.replica.catch_up():  # which releases all that waited for it at once
+            await pace()
 
     async def _read_now(self, _work: backend_queries.ReadNow) -> None:
         await self._context.replica.read_now()

@@ -336,10 +336,8 @@ class Operation[T](msgspec.Struct, frozen=True, tag=True):
     """
 
 
-class Prefetch(Operation[None], frozen=True):
-    """A request that does nothing itself. An API worker process sends it to fetch the results of its next queries from
-    the node in advance.
-    """
+class CatchUp(Operation[None], frozen=True):
+    """Waits until this leader has applied everything that earlier leaders committed."""
 
 
 class ReadNow(Operation[None], frozen=True):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, NamedTuple
 
+from api.backend.access import authenticate
 from api.backend.queries import IdentifyTicket
 from api.backend.values import Caller
 from api.diff.codec import ENCODINGS
@@ -45,7 +46,7 @@ async def _serve_session(
     await Session(shared, connection, caller, market=market, trading=trading, start=start).serve()
 
 
-def _authenticate(shared: SharedState, authorization: str, address: str) -> _Handshake:
+async def _authenticate(shared: SharedState, authorization: str, address: str) -> _Handshake:
     """Read a WebSocket handshake's token.
 
     A bad token does not fail the handshake, because the TqSdk client library would retry it forever. The client gets an
@@ -53,7 +54,7 @@ def _authenticate(shared: SharedState, authorization: str, address: str) -> _Han
     """
     token = authorization.partition(" ")[2].strip()
     try:
-        caller = shared.services.backend.ask(IdentifyTicket(token, address))
+        caller = await authenticate(shared.services.backend, IdentifyTicket(token, address))
     except Unauthenticated, Forbidden:
         caller = None
     return _Handshake(caller, program_start(token))

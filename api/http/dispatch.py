@@ -286,12 +286,18 @@ async def _serve(
         except ApiError:
             if request.arguments.get("level") != "stale":  # a follower redirects even an invalid request
                 services.leadership.require()
+                await services.context.replica.read_now()
             else:
                 _check_recent_leader(services, route)
             _admit(services, route, request)  # only authorized callers see validation errors
             raise
         headers = await _check_level(services, route, query)
-    caller, limit = _admit(services, route, request)
+    try:
+        caller, limit = _admit(services, route, request)
+    except Unauthenticated:
+        if route.access is Access.WRITE and request.authorization and services.leadership.leads:
+            await services.context.replica.read_now()  # a leader that was replaced does not know the newest credentials
+        raise
     if caller is not None:
         mark_known("" if isinstance(caller, str) else caller.user_id)
     principal, member = (None, caller) if isinstance(caller, str) else (caller, "")
@@ -439,6 +445,7 @@ async def _check_level(services: Services, route: Route, query: ReadQuery | Writ
                 if not route.allow.public:
                     error.body = replace(error.body, message=f"{error}; {REDIRECT_HINT}")
             raise
+        await services.context.replica.catch_up()
         return {}
     if query.level == "stale":
         _check_recent_leader(services, route)

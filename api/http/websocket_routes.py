@@ -56,7 +56,7 @@ def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awa
     async def serve() -> Response | None:
         await services.context.replica.turn()
         try:
-            admission = _admit(services, protocol)
+            admission = await _admit(services, protocol)
         except ApiError as error:
             body = encode({"success": False, "data": None, "error": error.body})
             return Response(body, error.status, {"Connection": "close"} | error.headers, "application/json")
@@ -74,7 +74,7 @@ def handler(services: Services, protocol: AnySocketProtocol) -> Callable[[], Awa
     return serve
 
 
-def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
+async def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
     """Check that a WebSocket handshake may be accepted. Raises ApiError if it must be rejected."""
     if not services.leadership.leads:
         services.leadership.require_member()
@@ -82,7 +82,7 @@ def _admit(services: Services, protocol: AnySocketProtocol) -> Admission:
         if protocol.proxied:
             raise service_unavailable("this node is no longer the leader")
     headers = Headers((name.decode("latin-1"), value.decode("latin-1")) for name, value in websocket.scope["headers"])
-    admission = admit(services, protocol, websocket.remote_addr or "", headers)
+    admission = await admit(services, protocol, websocket.remote_addr or "", headers)
     if admission.refusal is not None:
         raise admission.refusal
     return admission

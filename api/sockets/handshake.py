@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import trio
 from websockets.datastructures import Headers, MultipleValuesError
 
+from api.backend.access import authenticate
 from api.backend.queries import ForwardedFrom, Identify
 from api.errors import ORIGIN_REFUSED, ApiError, Forbidden, Malformed, Unauthenticated
 from api.http.origins import is_allowed_origin
@@ -33,7 +34,7 @@ class Admission(NamedTuple):
     refusal: ApiError | None
 
 
-def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: Headers) -> Admission:
+async def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: Headers) -> Admission:
     """Check the Origin header and the credentials of a WebSocket handshake, for both Quart and the fast path.
 
     A web page may connect if it was served by a cluster member or from `allowed_origins`; programs send no Origin. A
@@ -49,18 +50,19 @@ def admit(services: Services, protocol: AnySocketProtocol, peer: str, headers: H
     except MultipleValuesError as error:
         refusal = Malformed(f"the header {error} appears more than once")
     misdirected = authorization is not None and not services.leadership.leads
-    if authorization is not None and protocol.authenticate is not None:
-        caller = protocol.authenticate(authorization, address)
-    elif authorization is not None and not misdirected:
+    if authorization is not None and not misdirected:
         try:
-            caller = services.backend.ask(Identify(bearer(authorization), address))
+            if protocol.authenticate is not None:
+                caller = await protocol.authenticate(authorization, address)
+            else:
+                caller = await authenticate(services.backend, Identify(bearer(authorization), address))
         except Unauthenticated as error:
             refusal = error
             try:
                 dead_credentials.charge_request(services.rates, address, authorization)
             except ApiError as too_many:
                 refusal = too_many
-        except Forbidden as error:
+        except ApiError as error:
             refusal = error
     if refusal is None and origin is not None and not is_allowed_origin(services, origin, headers.get("Host", "")):
         refusal = Forbidden(f"origin {origin!r} may not open a WebSocket", ORIGIN_REFUSED)
@@ -96,7 +98,7 @@ async def serve_socket(
     if request is None:
         await send_error(stream, connection.unreadable())
         return
-    connection.address, caller, misdirected, refusal = admit(services, protocol, address, request.headers)
+    connection.address, caller, misdirected, refusal = await admit(services, protocol, address, request.headers)
     try:
         if connection.accept(request, refusal):
             await protocol.serve(services, connection, caller, misdirected)

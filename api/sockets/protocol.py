@@ -25,7 +25,7 @@ class SocketProtocol[E: Encoding]:
 
     encodings: Mapping[str | None, E]  # by subprotocol; None is the default
     serve: Callable[[Services, BaseConnection[E], Any, bool], Awaitable[None]]
-    authenticate: Callable[[str, str], Any] | None = None  # takes (header, address); None uses `Identify`
+    authenticate: Callable[[str, str], Awaitable[Any]] | None = None  # takes (header, address); None uses `Identify`
     proxied: bool = False
     runs_in_workers: bool = False
     outbox_bytes_max: int = OUTBOX_BYTES_MAX

@@ -146,6 +146,8 @@ class Failure(Message, frozen=True):
     kind: str
     text: str
     body: ErrorBody
+    status: int  # of a rejected handshake's HTTP response
+    headers: dict[str, str]
 
 
 class Answer(Message, frozen=True):
@@ -223,13 +225,13 @@ def topic_key(topic: backend_queries.Topic[Any]) -> Hashable:
 
 
 def failure_of(error: ApiError) -> Failure:
-    return Failure(type(error).__name__, str(error), error.body)
+    return Failure(type(error).__name__, str(error), error.body, error.status, error.headers)
 
 
 def error_of(failure: Failure) -> ApiError:
     kind = getattr(errors, failure.kind)
     error: ApiError = kind.__new__(kind, failure.text)
-    error.body, error.status, error.headers = failure.body, 400, {}
+    error.body, error.status, error.headers = failure.body, failure.status, failure.headers
     error.is_routine = False
     return error
 
