@@ -96,7 +96,7 @@ def command_for(context: ApiContext, rates: Rates, principal: Principal, request
     trading_commands.require_disk_space(context, command)
     if type(command) is CancelAll:
         account = principal.own_account(command.account_id)
-        request_cost.charge_cancel_scan(rates, account, command.instrument_id)
+        request_cost.charge_cancel_scan(rates, context.machine, account, command.instrument_id)
     return command
 
 

@@ -272,17 +272,26 @@ def _own_order(orders: dict[int, Any], order_id: str | int) -> int:
 def cancel_all(
     machine: Machine, principal: Principal, account_id: str, instrument_id: str, request_id: str = ""
 ) -> commands.CancelAll:
-    """Build a cancel-all command. Raises Refused if the account is not the caller's or the instrument is not listed."""
+    """Build a cancel-all command, in which a product code stands for all months.
+
+    Raises Refused if the account is not the caller's or the instrument is not listed.
+    """
     account = principal.own_account(account_id)
     if not instrument_id:
         return commands.CancelAll(account.account_id, "", request_id)
-    return contract_choice.command_for(
-        machine,
-        account,
-        instrument_id,
-        lambda instrument: commands.CancelAll(account.account_id, instrument.instrument_id, request_id),
-        first=account.requests.get(request_id),
-    )
+
+    def of_contract(contract: Instrument) -> commands.CancelAll:
+        return commands.CancelAll(account.account_id, contract.instrument_id, request_id)
+
+    def of_product(month: Instrument) -> commands.CancelAll:
+        return commands.CancelAll(account.account_id, month.product_key, request_id)
+
+    first = account.requests.get(request_id)
+    months = queries_state.product_contracts(machine, instrument_id)
+    # Below rules level 16, the first attempt went to the main contract.
+    repeats_contract = first is not None and contract_choice.first_attempt(first, months, of_contract) is not None
+    make = of_product if months and machine.rules.cancels_products and not repeats_contract else of_contract
+    return contract_choice.command_for(machine, account, instrument_id, make, first=first)
 
 
 def item_request_id(request_id: str, index: int) -> str:

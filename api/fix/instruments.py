@@ -22,6 +22,7 @@ NAMES: Final = {
 }
 CURRENCY_NAMES: Final = {"15": "Currency", "120": "SettlCurrency"}
 TAGS: Final = frozenset((*NAMES, *CURRENCY_NAMES, "167", "454", "461"))  # all that `check` reads
+MONTH_TAGS: Final = frozenset(("65", "200", "541"))
 CURRENCIES: Final = ("CNY", "RMB")
 # Exchanges by their market identifier code (ISO 10383).
 EXCHANGES: Final = {"XSGE": "SHFE", "XINE": "INE", "XDCE": "DCE", "XZCE": "CZCE", "CCFX": "CFFEX", "XGFE": "GFEX"}
@@ -45,6 +46,14 @@ def symbol_of(message: Message, resolve: Resolve) -> str:
                 break
     check(message, resolve(symbol), resolve)
     return symbol
+
+
+def cancel_scope(message: Message, resolve: Resolve) -> str:
+    """Return the contract that a mass cancel names, or its product code if no field names a month."""
+    contract = contract_of(message, resolve)
+    ids = (message.get("48", ""), *_alternative_ids(message))
+    has_month_id = any(name[-1:].isdigit() and _find(name, resolve) is not None for name in ids)
+    return contract.instrument_id if has_month_id or not MONTH_TAGS.isdisjoint(message) else message["55"]
 
 
 def contract_of(message: Message, resolve: Resolve) -> Contract:

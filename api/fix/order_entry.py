@@ -211,8 +211,7 @@ class OrderEntry:
             account_ids = gateway.account_ids(caller, message.identifier("1"), request_id)
             self._admit(self._rates.cancels, cancels=True, count=len(account_ids) or 1)
             if symbol:
-                symbol = instruments.symbol_of(message, self._contract)
-                self._contract(symbol)
+                symbol = instruments.cancel_scope(message, self._contract)
             each = (
                 requests.CancelAll(account_id=one, instrument_id=symbol, request_id=request_id) for one in account_ids
             )

@@ -14,7 +14,9 @@ from typing import Final
 
 from api.identity.permissions import Permission
 from api.limits.rate import Buckets, Rates
+from node.exchange.execution.trading import ordered_instruments
 from node.exchange.funds.ledger import Account
+from node.exchange.machine import Machine
 
 EXEMPT_PERMISSION: Final = Permission.VIEW_AUDIT_LOGS  # held by administrators and risk managers
 ORDINARY_ROWS: Final = 250  # free rows per REST request: the largest page, plus finding it
@@ -99,12 +101,11 @@ def payer() -> str:
     return meter.payer if meter is not None else ""
 
 
-def charge_cancel_scan(rates: Rates, account: Account, instrument_id: str) -> None:
-    """Charge the rate limit for a cancel-all in one instrument, which scans all live orders of the account.
+def charge_cancel_scan(rates: Rates, machine: Machine, account: Account, name: str) -> None:
+    """Charge the rate limit for a cancel-all in one instrument or product, which scans all live orders of the account.
 
     The scan counts as extra cancels and may exceed the limit. Raises ApiError (429) only if the limit was already
     exceeded before this request.
     """
-    position = account.positions.get(instrument_id)
-    if position is not None and position.ordered:
+    if name and ordered_instruments(machine, account, name):
         rates.cancels.take(account.user.user_id, 0).owe(len(account.live) // ORDERS_PER_CANCEL)

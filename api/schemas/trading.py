@@ -237,7 +237,7 @@ class ModifyOrder(Body, frozen=True, kw_only=True):
 
 class CancelAll(Body, frozen=True, kw_only=True):
     account_id: Id
-    instrument_id: Text = ""  # Only the orders in this contract; by default all.
+    instrument_id: Text = ""  # Only the orders in this contract, or in all months of this product; by default all.
     request_id: Text = ""
 
 

@@ -461,7 +461,10 @@ class ModifyOrder(Command, frozen=True, tag=25):
 
 
 class CancelAll(Command, frozen=True, tag=26):
-    """Cancel all live orders of an account, optionally in one instrument only."""
+    """Cancel all live orders of an account, optionally in one instrument only.
+
+    From rules level 16, `instrument_id` can also name a product, as EXCHANGE.product.
+    """
 
     account_id: str
     instrument_id: str = ""

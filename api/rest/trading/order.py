@@ -73,14 +73,14 @@ async def modify(call: Call) -> Result:
 
 
 async def cancel_all(call: Call) -> Result:
-    """Cancel all open orders of an account, or those in one instrument."""
+    """Cancel all open orders of an account, or those in one contract or in all months of a product."""
     body: trading_schemas.CancelAll = call.body
     call.count_cancels(1)
     command = trading_commands.cancel_all(
         call.context.machine, call.principal, body.account_id, body.instrument_id, body.request_id
     )
     request_cost.charge_cancel_scan(
-        call.services.rates, call.principal.own_account(body.account_id), command.instrument_id
+        call.services.rates, call.context.machine, call.principal.own_account(body.account_id), command.instrument_id
     )
     return await call.submit(command)
 

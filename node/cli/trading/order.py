@@ -92,7 +92,8 @@ def cancel(
 def cancel_all(
     client: SyncClient,
     instrument: Annotated[
-        str | None, typer.Option("--instrument", "-i", metavar="ID", help="Cancel only orders for this instrument.")
+        str | None,
+        typer.Option("--instrument", "-i", metavar="ID", help="Cancel only the orders in this contract or product."),
     ] = None,
     account: AccountOption = None,
     request_id: RequestId = None,

@@ -262,8 +262,7 @@ def _cancel_all(state: State, account: Account, command: CancelAll, events: list
     """
     if account.closed:
         raise Refused(rejects.ACCOUNT_CLOSED, Message("trading_account_closed", account_id=account.account_id))
-    instrument = state.instrument(command.instrument_id) if command.instrument_id else None
-    live = _own_orders(account, instrument)
+    live = _own_orders(state, account, command.instrument_id)
     free = [o for o in live if risk.takes_cancels(o.instrument)]
     if live and not free:
         account.work.walked(account.user, len(live))
@@ -273,15 +272,31 @@ def _cancel_all(state: State, account: Account, command: CancelAll, events: list
     return len(free)
 
 
-def _own_orders(account: Account, instrument: Instrument | None) -> list[Order]:
-    """Return the account's live orders except liquidation orders, oldest first, optionally in one instrument."""
-    if instrument is not None:
-        position = account.positions.get(instrument.instrument_id)
-        if position is None or not position.ordered:
-            return []
+def _own_orders(state: State, account: Account, name: str) -> list[Order]:
+    """Return the account's live orders except liquidation orders, oldest first, in the instrument or product `name`,
+    or in all instruments if it is empty.
+    """
+    instruments = ordered_instruments(state, account, name) if name else []
+    if name and not instruments:
+        return []
     account.work.walked(account.user, len(account.live) // SCANNED_PER_LOOK)
     orders = account.live.values()
-    return [o for o in orders if (instrument is None or o.instrument is instrument) and o.source != LIQUIDATION]
+    return [o for o in orders if (not name or o.instrument in instruments) and o.source != LIQUIDATION]
+
+
+def ordered_instruments(state: State, account: Account, name: str) -> list[Instrument]:
+    """Return the named instrument, or the months of the named product, in which an account has live orders. Raises
+    Refused if the name is unknown.
+    """
+    exchange, _, product = name.partition(".")
+    venue = state.venues.get(exchange)
+    is_product = venue is not None and product in venue.margin_rules and name not in state.instruments
+    if is_product and state.rules.cancels_products:
+        positions = account.positions.values()
+        return [one.instrument for one in positions if one.ordered and one.instrument.product_key == name]
+    instrument = state.instrument(name)
+    position = account.positions.get(instrument.instrument_id)
+    return [instrument] if position is not None and position.ordered else []
 
 
 def cancel_each(state: State, orders: list[Order], reason: int, events: list[Event]) -> None:

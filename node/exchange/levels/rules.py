@@ -228,6 +228,7 @@ class Rules(NamedTuple):
     closes_await_feed: bool = False  # an entrant's closing order waits through a live market's pause
     reports_removed_quotes: bool = False  # an auction has an event for the market's orders that it removes
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
+    cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -611,7 +612,9 @@ SIXTEEN: Final = FIFTEEN._replace(
     level=16,
     release="0.21.0",
     corrects=(
+        "cancel-all with a product code covers all of its months (it left the orders outside the main contract)",
     ),
+    cancels_products=True,
 )
 
 LEVELS: Final = (

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.workload.fix_initiator import Field
-from node.exchange.commands import PlaceOrder
+from chaos.workload.fix_initiator import Field, now
+from node.exchange.commands import PlaceOrder, RaiseRules
+from node.exchange.levels.rules import LEVELS
 from tests.api.exchange import COPPER, Node
 from tests.api.fix.peer import Peer
 from tests.node.exchange.driver import copper
@@ -88,3 +89,23 @@ async def test_fields_that_fit_the_contract_are_accepted(node: Node) -> None:
     alice = await Peer.trader(node)
     await alice.order("a", (65, 2701), (100, "XSGE"), (231, "5.0"), (120, "CNY"), (167, "FUT"))
     await alice.expect("8", (150, 0), (55, COPPER))
+
+
+@pytest.mark.parametrize(
+    ("fields", "left"),
+    [
+        ([], []),
+        ([(207, "XSGE"), (48, "cu"), (22, 8)], []),
+        ([(65, "2701")], [FEBRUARY]),
+        ([(200, 202702)], [COPPER]),
+        ([(48, "cu2702"), (22, 8)], [COPPER]),
+    ],
+)
+async def test_a_mass_cancel_covers_a_product_unless_a_field_names_a_month(node: Node, fields, left) -> None:
+    await node.apply(*(RaiseRules(rules.level) for rules in LEVELS[node.machine.rules.level :]))
+    alice = await trader_in_both_months(node)
+    await alice.send("q", (11, "all"), (530, 1), (55, "cu"), *fields, (60, now()))
+    for _ in range(2 - len(left)):
+        await alice.expect("8", (150, 4))
+    await alice.expect("r", (533, 2 - len(left)))
+    assert [one.instrument.instrument_id for one in node.machine.accounts[alice.account_id].live.values()] == left

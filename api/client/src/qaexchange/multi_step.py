@@ -170,7 +170,7 @@ def modify(caller: Caller, modify: Modify) -> Flow[OrderResult]:
 def cancel_all(
     caller: Caller, account_id: str, instrument_id: str | None = None, *, request_id: str | None = None
 ) -> Flow[CancelAllResult]:
-    """Cancel every live order of an account, or those in one instrument.
+    """Cancel every live order of an account, or those in one contract or in all months of a product.
 
     A retry does not cancel orders that were placed after the first attempt succeeded.
     """

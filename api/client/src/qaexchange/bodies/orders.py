@@ -55,7 +55,7 @@ class CancelAllResult(msgspec.Struct):
     count: int = 0  # the number of orders cancelled
     order_ids: list[str] = []
     receipt: Receipt | None = None
-    instrument_id: str = ""  # the contract, if the request named an instrument
+    instrument_id: str = ""  # the contract or the product, if the request named one
     repeated: bool = False
 
 
