@@ -289,6 +289,22 @@ class Instrument:
         played = self.played
         return played.mark_ticks if played is not None and played.day_volume else self.mark_ticks
 
+    @property
+    def limit_direction(self) -> int:
+        """1 if the day would close now at the upper price limit, -1 if at the lower one, and otherwise 0."""
+        ticks = self.closing_ticks
+        if ticks == self.upper_limit_ticks and self.terms.limit_up_rate:
+            return 1
+        return -1 if ticks == self.lower_limit_ticks and self.terms.limit_down_rate else 0
+
+    @property
+    def may_raise_margin(self) -> bool:
+        """True if a settlement at the current price can raise its margin, by an announced step or as a locked day."""
+        schedule = self.schedule
+        if schedule is None:
+            return False
+        return schedule.announced != schedule.reached or self.limit_direction != 0
+
     def reach(self, direction: int) -> int:
         """Return the worst price, in ticks, at which an order may trade now: the daily price limit, or the edge of the
         price band if that is closer.

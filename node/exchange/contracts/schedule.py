@@ -17,6 +17,7 @@ from node.exchange.events import TermsScheduled
 from node.exchange.types import RATE_SCALE
 
 STEPS_MAX: Final = 16  # also of widenings and of order fee tiers
+WIDENED_RATE_MAX: Final = RATE_SCALE // 5  # locked days widen a price limit to at most 20%
 
 
 class Bounds(msgspec.Struct, frozen=True, array_like=True):
@@ -87,6 +88,18 @@ def bounded(values: Values, bounds: Bounds, lot_units: int) -> Values:
         values.limit_down_rate and max(values.limit_down_rate, bounds.limit_rate),
         _fewer(values.position_limit, bounds.position_limit),
     )
+
+
+def after_close(schedule: Schedule, terms: Terms, direction: int) -> tuple[int, Bounds]:
+    """Return the signed number of locked days in a row, and the bounds that they set for the next day."""
+    plan = schedule.plan
+    if not direction or not plan.widenings:
+        return 0, NO_BOUNDS
+    before = max(0, schedule.locked_days * direction)  # a lock at the other limit starts a new count
+    today = terms.limit_up_rate if direction > 0 else terms.limit_down_rate
+    widening = plan.widenings[before] if before < len(plan.widenings) else 0
+    limit = min(max(today, min(today + widening, WIDENED_RATE_MAX)), RATE_SCALE)
+    return (before + 1) * direction, Bounds(min(limit + plan.margin_over_limit, RATE_SCALE), limit)
 
 
 def after_change(schedule: Schedule, old: Terms, new: Terms) -> Schedule:

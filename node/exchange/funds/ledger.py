@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from node.exchange.codes import OPEN
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.orders import Order
+from node.exchange.funds.next_margin import margin_after_settlement
 from node.exchange.funds.positions import SUM, Position, PositionSide, ProductMargin
 from node.exchange.identity.users import User
 from node.exchange.limits.idempotency import IdempotencyKeys
@@ -460,7 +461,17 @@ class Account:
         if self.liquidating:  # it would lose more lots
             return 0
         margin += self._margin_rise()
+        if self.awaits_higher_margin():
+            margin = max(margin, margin_after_settlement(self.positions.values()))
         return min(withdrawable - withdrawable % FEN, self._above_critical(margin, balance - self.frozen_fee))
+
+    def awaits_higher_margin(self) -> bool:
+        """Return True if the quota must count rates that the coming settlement can raise. O(positions)."""
+        for position in self.positions.values():
+            instrument = position.instrument
+            if instrument.may_raise_margin:
+                return instrument.rules.reserves_margin_steps
+        return False
 
     def _margin_rise(self) -> int:
         """Return the most that a settlement at the last prices adds to the margin, at today's rates. O(positions)."""

@@ -229,6 +229,7 @@ class Rules(NamedTuple):
     reports_removed_quotes: bool = False  # an auction has an event for the market's orders that it removes
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
     cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
+    reserves_margin_steps: bool = False  # the withdrawal quota counts the coming settlement's rates (`next_margin`)
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -613,8 +614,10 @@ SIXTEEN: Final = FIFTEEN._replace(
     release="0.21.0",
     corrects=(
         "cancel-all with a product code covers all of its months (it left the orders outside the main contract)",
+        "the withdrawal quota leaves room for the margin that the coming settlement raises (it could liquidate)",
     ),
     cancels_products=True,
+    reserves_margin_steps=True,
 )
 
 LEVELS: Final = (

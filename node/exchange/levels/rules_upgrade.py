@@ -123,6 +123,10 @@ def follow(state: State, rules: Rules) -> None:
             played.is_quoting = bool(played.bid_ticks or played.ask_ticks or played.bids.queues or played.asks.queues)
         if instrument.margin_group != group:
             regrouped |= instrument.holders
+    if rules.reserves_margin_steps and not before_rules.reserves_margin_steps:
+        for account in state.accounts.values():
+            if account.awaits_higher_margin():
+                account.mark_quota_changed()
     if rules.stops_spare_new_lots and not before_rules.stops_spare_new_lots:
         stop_lots.adopt(state)
     if rules.private_markets and not before_rules.private_markets:

@@ -16,8 +16,10 @@ from node.exchange.contracts.instruments import Instrument, day_limits
 from node.exchange.contracts.schedule import (
     NO_BOUNDS,
     STEPS_MAX,
+    WIDENED_RATE_MAX,
     Bounds,
     Schedule,
+    after_close,
     bounded,
     in_force,
     lot_value,
@@ -42,8 +44,6 @@ from node.exchange.types import (
     MarginRule,
     MarginScope,
 )
-
-WIDENED_RATE_MAX: Final = RATE_SCALE // 5  # locked days widen a price limit to at most 20%
 
 
 def set_schedule(state: State, command: SetSchedule, raw: bytes, events: list[Event]) -> None:
@@ -152,7 +152,7 @@ def _following(state: State, instrument: Instrument, direction: int, next_day: i
             direction = 0
     if state.playback.recorded_time:  # the recording brings the limits of its own days
         reached, announced, direction = replace(reached, limit_rate=0), replace(announced, limit_rate=0), 0
-    locked_days, locked = _after_close(instrument, schedule, direction)
+    locked_days, locked = after_close(schedule, instrument.terms, direction)
     return Schedule(
         schedule.plan, schedule.ordinary, reached, announced, _notice(instrument, schedule, reached, announced),
         locked, locked_days,
@@ -174,18 +174,6 @@ def _weaker(one: Bounds, other: Bounds) -> Bounds:
     lots = one.position_limit and other.position_limit and max(one.position_limit, other.position_limit)
     scope = min(one.margin_scope, other.margin_scope)
     return Bounds(min(one.margin_rate, other.margin_rate), min(one.limit_rate, other.limit_rate), lots, scope)
-
-
-def _after_close(instrument: Instrument, schedule: Schedule, direction: int) -> tuple[int, Bounds]:
-    """Return the signed number of locked days in a row, and the bounds that they set for the next day."""
-    plan, terms = schedule.plan, instrument.terms
-    if not direction or not plan.widenings:
-        return 0, NO_BOUNDS
-    before = max(0, schedule.locked_days * direction)  # a lock at the other limit starts a new count
-    today = terms.limit_up_rate if direction > 0 else terms.limit_down_rate
-    widening = plan.widenings[before] if before < len(plan.widenings) else 0
-    limit = min(max(today, min(today + widening, WIDENED_RATE_MAX)), RATE_SCALE)
-    return (before + 1) * direction, Bounds(min(limit + plan.margin_over_limit, RATE_SCALE), limit)
 
 
 def _notice(instrument: Instrument, schedule: Schedule, reached: Bounds, announced: Bounds) -> Bounds:
