@@ -200,8 +200,21 @@ def modify_instrument(principal: Principal, instrument: Instrument, body: schema
             zh="已挂牌合约的昨结算价由结算更新，不能修改",
         )
     sessions = given.pop("sessions", instrument.terms.calendar or ALWAYS)
-    terms = _listing(current_terms(instrument) | given, sessions)
+    terms = _listing(current_terms(instrument) | _kept_margin_parts(instrument, given) | given, sessions)
     return commands.modification(terms, body.expected_version or instrument.version, principal.user_id)
+
+
+def _kept_margin_parts(instrument: Instrument, given: dict[str, Any]) -> dict[str, Exact]:
+    """Return the ordinary values of the margins that a request changes. The terms in force may be a schedule's."""
+    if instrument.schedule is None:
+        return {}
+    ordinary = instrument.schedule.ordinary
+    kept = {}
+    for rate, amount in (("margin_long_rate", "margin_long_amount"), ("margin_short_rate", "margin_short_amount")):
+        if rate in given or amount in given:
+            kept[rate] = _decimal(getattr(ordinary, rate), RATE_SCALE)
+            kept[amount] = _decimal(getattr(ordinary, amount), MONEY_SCALE)
+    return kept
 
 
 def check_supported(machine: Machine, terms: commands.Terms) -> None:
@@ -219,7 +232,8 @@ def term_names(field: str) -> tuple[str, ...]:
 def given_terms(body: schemas.ProductTerms) -> dict[str, Any]:
     """Return the contract terms in a request body, keyed by their `InstrumentConfig` field names.
 
-    A new margin or fee replaces the old one, so its rate or its amount alone sets the other to 0.
+    A new margin or fee replaces the old one, so its rate or its amount alone sets the other to 0. A zero removes only
+    the part that it names.
     """
     given: dict[str, Any] = {}
     sent_as: dict[str, str] = {}
@@ -235,7 +249,7 @@ def given_terms(body: schemas.ProductTerms) -> dict[str, Any]:
                 )
             given[key], sent_as[key] = value, name
     for name, other in OTHER_PART.items():
-        if name in given:
+        if given.get(name):
             given.setdefault(other, Exact(0))
     for name in ("listing_day", "expiry_day"):
         if name in given:

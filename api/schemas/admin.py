@@ -192,7 +192,8 @@ class AccountQuery(PageQuery, frozen=True, kw_only=True):
 class ProductTerms(Body, frozen=True, kw_only=True):
     """The terms that can be set for a whole product as well as for one month.
 
-    A margin or fee is the sum of its rate and its amount. Sending only one of the two sets the other to 0.
+    A margin or fee is the sum of its rate and its amount. One of the two alone replaces both, but a 0 removes only
+    the part that it names.
     """
 
     margin_rate: Exact | None = None  # Sets both `margin_long_rate` and `margin_short_rate`. 0.12 is 12%.

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 
-from node.exchange.commands import AdvanceClock, RaiseRules
+from node.exchange.commands import AdvanceClock, RaiseRules, SetSchedule
 from node.exchange.levels.rules import LEVELS
 from node.exchange.trading_day.calendar import day_number, moment
 from node.exchange.types import Role
@@ -42,6 +42,36 @@ async def test_a_rate_or_an_amount_alone_is_the_whole_charge(office, path):
             await data(office.put(path, json={f"{name}_rate": rate, f"{name}_amount": amount}))
             wanted[name] = Decimal(str(rate or 0)), amount or 0
             assert await charges() == wanted
+
+
+@pytest.mark.parametrize("path", [f"/admin/instrument/{COPPER}", "/admin/products/cu"])
+async def test_a_zero_removes_only_the_part_that_it_names(office, path):
+    for name in CHARGES:
+        rate, amount = f"{name}_rate", f"{name}_amount"
+        for zeros, wanted in (([rate], (0, 7)), ([amount], (0.125, 0)), ([rate, amount], (0, 0))):
+            await data(office.put(path, json={rate: 0.125, amount: 7}))
+            await data(office.put(path, json=dict.fromkeys(zeros, 0)))
+            terms = await data(office.get(f"/admin/instrument/{COPPER}"))
+            assert (terms[rate], terms[amount]) == wanted
+
+
+@pytest.mark.parametrize(("zero", "wanted"), [("rate", (0, 50_000_000)), ("amount", (10**8, 0))])
+async def test_a_zero_keeps_the_ordinary_part_of_a_margin_that_a_schedule_has_raised(node, office, zero, wanted):
+    path = f"/admin/instrument/{COPPER}"
+    await data(office.put(path, json={"margin_long_rate": 0.1, "margin_long_amount": 5_000}))
+    await node.apply(SetSchedule(COPPER, [(20200101, 2 * 10**8, 0, 0)]))
+    await data(office.put(path, json={f"margin_long_{zero}": 0}))
+    month = node.machine.instruments[COPPER]
+    assert (month.schedule.ordinary.margin_long_rate, month.schedule.ordinary.margin_long_amount) == wanted
+    assert month.terms.margin_long_rate == 2 * 10**8
+
+
+async def test_a_zero_keeps_the_other_part_of_a_new_months_margin(office):
+    for name, given in (("SHFE.ag9102", {}), ("SHFE.ag9103", {"margin_long_amount": 0})):
+        body = {"instrument_id": name, "pre_settlement": 8_000, **given}
+        await data(office.post("/admin/instrument/create", json=body))
+    plain, zeroed = [await data(office.get(f"/admin/instrument/SHFE.ag910{month}")) for month in (2, 3)]
+    assert zeroed["margin_long_rate"] == plain["margin_long_rate"] > 0
 
 
 async def test_a_reset_covers_both_parts_of_a_fee(office):
