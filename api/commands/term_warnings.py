@@ -8,11 +8,8 @@ from typing import Final, NamedTuple
 from api.queries.term_changes import Revision
 from api.render import objects as render
 from api.render.admin import term_value
-from node.exchange.codes import CLOSED
 from node.exchange.commands import Terms, is_median
 from node.exchange.contracts.schedule import Values
-from node.exchange.trading_day.scheduled_terms import locked_direction
-from node.exchange.trading_day.settlement_prices import from_trades
 from node.exchange.types import RATE_SCALE
 
 NOTHING_CHANGED: Final = "nothing has changed, because the terms already have these values"
@@ -45,38 +42,7 @@ def about_fees(given: Collection[str], terms: Terms) -> Iterator[str]:
         yield f"the fee is 1% of turnover or more ({values}); a rate is a fraction, so 0.0001 is 0.01%"
 
 
-def about_limits(revisions: Sequence[Revision]) -> Iterator[str]:
-    """Warn of the effects that new price limits have on the open day."""
-    yield from _about_last_prices(revisions)
-    locked = [revision.old.instrument_id for revision in revisions if _hides_lock(revision)]
-    if locked:
-        yield (
-            f"the new limits hide that {first_few(locked)} closed locked at a price limit, so the settlement will not "
-            "raise the next day's limits and margins. Change limits after the settlement"
-        )
-    moved = [revision.old.instrument_id for revision in revisions if _moves_settlement(revision)]
-    if moved:
-        yield f"the closed day of {first_few(moved)} will settle at a new limit, instead of its traded price"
-
-
-def _hides_lock(revision: Revision) -> bool:
-    old, new = revision
-    if old.phase != CLOSED or old.schedule is None or not old.schedule.plan.widenings:
-        return False
-    direction = locked_direction(old)
-    if direction > 0:
-        return new.upper_limit_ticks != old.upper_limit_ticks
-    return direction < 0 and new.lower_limit_ticks != old.lower_limit_ticks
-
-
-def _moves_settlement(revision: Revision) -> bool:
-    old, new = revision
-    if old.phase != CLOSED or not old.day_volume or old.tick_units != new.tick_units:
-        return False
-    return not new.lower_limit_ticks <= from_trades(old).ticks <= new.upper_limit_ticks
-
-
-def _about_last_prices(revisions: Sequence[Revision]) -> Iterator[str]:
+def about_last_prices(revisions: Sequence[Revision]) -> Iterator[str]:
     """Name the months whose last price is outside their new price limits."""
     moves = []
     for old, new in revisions:

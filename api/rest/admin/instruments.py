@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from api.commands import admin as admin_commands
-from api.commands import liquidation_warnings, month_defaults, term_warnings
+from api.commands import closed_day, liquidation_warnings, month_defaults, term_warnings
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.queries import term_changes
@@ -110,16 +110,18 @@ async def _about_liquidations(call: Call) -> str:
 
 
 def about_change(call: Call, instrument: Instrument, terms: Terms) -> list[str]:
-    """Return the warnings about the requested change of one month."""
+    """Return the warnings about the requested change of one month. Raises Refused if it rewrites a closed day."""
     assert isinstance(terms, ModifyInstrument)
     try:
         in_force = checked_terms(call.context.machine, terms)
     except Refused:  # the command is still logged, so that the audit log records its rejection
         return []
     change = term_warnings.TermsChange(instrument.terms, terms, in_force)
+    revisions = [term_changes.revise(instrument, in_force)]
     return [
         *term_warnings.about_terms(admin_commands.given_terms(call.body), [change]),
-        *term_warnings.about_limits([term_changes.revise(instrument, in_force)]),
+        *term_warnings.about_last_prices(revisions),
+        closed_day.check_limits(call.context.machine, revisions),
     ]
 
 

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from msgspec.structs import replace
 
 from api.commands import admin as admin_commands
-from api.commands import liquidation_warnings, product_warnings, term_warnings
+from api.commands import closed_day, liquidation_warnings, product_warnings, term_warnings
 from api.commands import products as product_commands
 from api.errors import OUTCOME_UNKNOWN, ApiError, Refused, Unavailable
 from api.queries import products as product_queries
@@ -103,7 +103,8 @@ def _plan(call: Call, command: ModifyProduct) -> Plan:
         _thin_margin(call, planned),
         *product_warnings.about_own_values(command, months),
         *_about_terms(command, planned),
-        *term_warnings.about_limits(revisions),
+        *term_warnings.about_last_prices(revisions),
+        closed_day.check_limits(machine, revisions),
         *product_warnings.about_calendar(machine, calendar),
         *product_warnings.about_reset(command, months, configured),  # last, because it ends with a request to copy
     ]

@@ -109,12 +109,12 @@ async def test_new_margins_and_thresholds_count_their_liquidations(node, office,
     ("is_closed", "terms", "hides_lock", "moves_price"),
     [
         (True, {"limit_up_rate": 0.11}, True, False),
-        (True, {"limit_up_rate": 0.01}, True, True),
+        (True, {"limit_up_rate": 0.01}, False, True),
         (True, {"limit_down_rate": 0.11}, False, False),
         (False, {"limit_up_rate": 0.11}, False, False),
     ],
 )
-async def test_limits_that_rewrite_a_closed_day_warn(node, office, is_closed, terms, hides_lock, moves_price):
+async def test_new_limits_of_a_month_that_may_reopen_warn(node, office, is_closed, terms, hides_lock, moves_price):
     await node.apply(
         commands.SetSchedule(COPPER, widenings=[3 * 10**7]),
         commands.Deposit(office.thin, 1_000_000 * YUAN),
@@ -124,7 +124,7 @@ async def test_limits_that_rewrite_a_closed_day_warn(node, office, is_closed, te
     if is_closed:
         await node.apply(commands.SetInstrumentStatus(COPPER, InstrumentStatus.CLOSED))
     text = await warning(office.put(TERMS, json=terms))
-    assert ("closed locked" in text, "will settle at a new limit" in text) == (hides_lock, moves_price)
+    assert ("closed locked" in text, "change the settlement price" in text) == (hides_lock, moves_price)
 
 
 async def test_terms_that_keep_the_margins_scan_no_accounts(office, monkeypatch):
