@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from chaos.workload.fix_initiator import Field, now
-from node.exchange.commands import PlaceOrder, RaiseRules
-from node.exchange.levels.rules import LEVELS
+from node.exchange.commands import PlaceOrder
 from tests.api.exchange import COPPER, Node
 from tests.api.fix.peer import Peer
 from tests.node.exchange.driver import copper
@@ -102,7 +101,6 @@ async def test_fields_that_fit_the_contract_are_accepted(node: Node) -> None:
     ],
 )
 async def test_a_mass_cancel_covers_a_product_unless_a_field_names_a_month(node: Node, fields, left) -> None:
-    await node.apply(*(RaiseRules(rules.level) for rules in LEVELS[node.machine.rules.level :]))
     alice = await trader_in_both_months(node)
     await alice.send("q", (11, "all"), (530, 1), (55, "cu"), *fields, (60, now()))
     for _ in range(2 - len(left)):
