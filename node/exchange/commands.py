@@ -1243,6 +1243,10 @@ class PlaySnapshot(Command, frozen=True, tag=84):
     filler_lots: int = 0  # the size of made-up levels that complete a full side to five; 0: none
 
 
+class PlayGeneratedSnapshot(PlaySnapshot, frozen=True, tag=89):
+    """Play a snapshot of the market simulator, unless that has stopped since. Needs rules level 16."""
+
+
 class SetLive(Command, frozen=True, tag=210):
     """Record that a live feed follows these instruments, or has left them. Needs rules level 10."""
 
@@ -1518,6 +1522,7 @@ AnyCommand = (
     | ImportBars
     | ImportTicks
     | PlaySnapshot
+    | PlayGeneratedSnapshot
     | SetLive
     | AddMissedTrades
     | RollMainContracts

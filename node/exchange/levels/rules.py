@@ -230,6 +230,7 @@ class Rules(NamedTuple):
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
     cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
     reserves_margin_steps: bool = False  # the withdrawal quota counts the coming settlement's rates (`next_margin`)
+    ends_generated_quotes: bool = False  # the generator sends PlayGeneratedSnapshot, which is rejected after its stop
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -615,9 +616,11 @@ SIXTEEN: Final = FIFTEEN._replace(
     corrects=(
         "cancel-all with a product code covers all of its months (it left the orders outside the main contract)",
         "the withdrawal quota leaves room for the margin that the coming settlement raises (it could liquidate)",
+        "a generated snapshot that follows the generator's stop is rejected (its quotes could stay, like a live feed's)",
     ),
     cancels_products=True,
     reserves_margin_steps=True,
+    ends_generated_quotes=True,
 )
 
 LEVELS: Final = (

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.commands import SetGenerator, SetGeneratorProfile, SetScenario
+from node.exchange.commands import PlayGeneratedSnapshot, SetGenerator, SetGeneratorProfile, SetScenario
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.events import Event, GeneratorChanged
 from node.exchange.identity.logins import check_known
-from node.exchange.markets import price_bound
+from node.exchange.markets import price_bound, snapshot_orders
 from node.exchange.markets.generator_state import HISTORY_DAYS_MAX, LIMIT_DOWN, LIMIT_UP, SCALE, TREND, VOLATILITY
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
@@ -85,6 +85,14 @@ def set_generator(state: State, command: SetGenerator, raw: bytes, events: list[
         price_bound.lift_ended(state, state.instruments.values(), events)
 
 
+def play_generated(state: State, command: PlayGeneratedSnapshot, raw: bytes, events: list[Event]) -> None:
+    """Play a generated snapshot. One that a stop has overtaken is rejected, because it would pass for a live feed's."""
+    check_known(state, command, state.rules.ends_generated_quotes)
+    if not state.generator.running:
+        raise Refused(rejects.GENERATOR_REFUSED, Message("generator_stopped"))
+    snapshot_orders.play_snapshot(state, command, raw, events)
+
+
 def set_scenario(state: State, command: SetScenario, raw: bytes, events: list[Event]) -> None:
     """Start, replace or end a scenario in the simulated market, such as a price trend or a limit-up, for one product or
     for all.
@@ -149,4 +157,9 @@ def _check_range(state: State, field: str, value: int, least: int, most: int) ->
         raise Refused(rejects.BAD_GENERATOR, state.rules.words.outside(field, value, least, most))
 
 
-HANDLERS: Final[Handlers] = {SetGenerator: set_generator, SetScenario: set_scenario, SetGeneratorProfile: set_profile}
+HANDLERS: Final[Handlers] = {
+    SetGenerator: set_generator,
+    PlayGeneratedSnapshot: play_generated,
+    SetScenario: set_scenario,
+    SetGeneratorProfile: set_profile,
+}

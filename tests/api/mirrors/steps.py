@@ -31,6 +31,7 @@ NOT_GENERATED = {
     "the run starts at the newest rules level": {c.RaiseRules},
     "BustDetailedTrade has replaced it": {c.BustTrade},
     "clients get a reset, and read everything again": {c.RenewIdentity},
+    "has the effects of PlaySnapshot, which it replaces while the generator runs": {c.PlayGeneratedSnapshot},
     "changes nothing": {c.RejectCommand},
 }
 LISTED = set().union(*NOT_GENERATED.values())

@@ -22,7 +22,7 @@ from typing import Final, Protocol
 
 import trio
 from msgspec import msgpack
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from api.errors import ApiError
 from consensus.errors import ConsensusError
@@ -38,6 +38,7 @@ from node.exchange.commands import (
     ModifyOrder,
     PlaceConditional,
     PlaceOrder,
+    PlayGeneratedSnapshot,
     PlaySnapshot,
     ReplaceFixOrder,
     RollMainContracts,
@@ -49,7 +50,7 @@ from node.exchange.events import CommandRejected
 from node.exchange.machine import Machine
 from node.exchange.markets import generator, pauses, snapshot_orders
 from node.exchange.markets.live_prices import has_real_prices
-from node.exchange.rejects import SETTLEMENT_IN_PROGRESS
+from node.exchange.rejects import GENERATOR_REFUSED, SETTLEMENT_IN_PROGRESS
 from node.host.config.schema import DemoConfig
 from node.host.runtime.clock import Clock
 from node.host.runtime.logs import fields
@@ -198,12 +199,17 @@ class MarketGenerator:
         if not (settings.running or self._demo_run() or self._withdrawals()):
             self._market = None
             return
-        if not (self._can_play() and self._replica.status().can_commit):
+        if not self._replica.status().can_commit:
             return
-        await self._follow_demo()
+        can_play = self._can_play()
+        if can_play:
+            await self._follow_demo()
         if not settings.running:
             self._market = None
-            await self._submit(self._withdrawals()[:WITHDRAWALS_MAX])
+            if can_play or machine.rules.reopens_at_market:  # earlier levels do not mark a live feed's contracts
+                await self._submit(self._withdrawals()[:WITHDRAWALS_MAX])
+            return
+        if not can_play:
             return
         market = self._current_market()
         market.refresh(machine)
@@ -225,7 +231,7 @@ class MarketGenerator:
         for instruments in _entries(market.advance(machine, self._clock.wall_ns(), {*self._subscribed(), *self._read})):
             if self._playing() is not market:
                 return
-            snapshots = market.wake(machine, instruments, self._clock.wall_ns())
+            snapshots = self._snapshots(market, instruments)
             market.unapplied.update(one.instrument_id for one in snapshots)
             try:
                 await self._submit(snapshots)
@@ -374,13 +380,19 @@ class MarketGenerator:
     def _wake(self, *instruments: Instrument) -> None:
         """Propose contracts' snapshots now. The log keeps them ahead of all later commands."""
         market = self._playing() if instruments else None
-        if market is None or not (snapshots := market.wake(self._machine, instruments, self._clock.wall_ns())):
+        if market is None or not (snapshots := self._snapshots(market, instruments)):
             return
         market.unapplied.update(one.instrument_id for one in snapshots)
         try:
             self._replica.propose(list(map(encode_command, snapshots)), partial(self._resolved, market, snapshots))
         except ConsensusError:
             self._resolved(market, snapshots)
+
+    def _snapshots(self, market: GeneratedMarket, instruments: Sequence[Instrument]) -> Sequence[PlaySnapshot]:
+        snapshots = market.wake(self._machine, instruments, self._clock.wall_ns())
+        if not self._machine.rules.ends_generated_quotes:
+            return snapshots
+        return [PlayGeneratedSnapshot(*astuple(snapshot)) for snapshot in snapshots]
 
     def _resolved(self, market: GeneratedMarket, snapshots: Sequence[PlaySnapshot], _outcome: object = None) -> None:
         market.unapplied -= Counter(one.instrument_id for one in snapshots)
@@ -404,7 +416,7 @@ class MarketGenerator:
 
     def _withdrawals(self) -> list[PlaySnapshot]:
         """Return the commands that remove the simulated market's orders from the order books. Each is an empty market
-        snapshot.
+        snapshot. A contract that a live feed follows is left to that feed.
         """
         machine = self._machine
         return [
@@ -412,6 +424,7 @@ class MarketGenerator:
             for name, instrument in machine.instruments.items()
             if (played := instrument.played) is not None
             and played.generated
+            and not played.is_live
             and is_quoted(instrument)
             and not machine.playback.plays(name)
         ]
@@ -424,6 +437,8 @@ class MarketGenerator:
             event = receipt.result[0]
             if isinstance(event, CommandRejected) and event.code == SETTLEMENT_IN_PROGRESS.code:
                 return False
+            if isinstance(event, CommandRejected) and event.code == GENERATOR_REFUSED.code:
+                continue  # a stop has overtaken the snapshot
             if isinstance(event, CommandRejected) and (reason := english(event.detail)) != self._logged:
                 self._logged = reason
                 log.warning("a command of the market generator was rejected: %s", reason)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import random
 
+from msgspec.structs import astuple
+
 from node.exchange import commands
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.machine import Machine
@@ -70,4 +72,6 @@ def command(rng: random.Random, machine: Machine, kind: type, instrument: Instru
     if kind is commands.PlayMoment:
         at_ns = playback.position_ns
         return commands.PlayMoment(playback.recording, at_ns, at_ns + 5 * 10**8, [played], rng.random() < 0.1)
+    if machine.generator.running and machine.rules.ends_generated_quotes:
+        return commands.PlayGeneratedSnapshot(*astuple(played))
     return played

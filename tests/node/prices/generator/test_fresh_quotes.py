@@ -33,7 +33,7 @@ REQUESTS = {
 OTHERS = {
     commands.PlaySnapshot, commands.PlayMoment, commands.AdvanceClock, commands.SetSession, commands.SetCalendar,
     commands.SetInstrumentStatus, commands.SetProductStatus, commands.SettleDay, commands.HaltMarket,
-    commands.ResumeMarket, commands.SetMarketOpen,
+    commands.ResumeMarket, commands.SetMarketOpen, commands.PlayGeneratedSnapshot,
 }  # fmt: skip
 
 
