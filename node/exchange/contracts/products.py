@@ -29,6 +29,7 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.texts import check_note
+from node.exchange.trading_day import market_opening
 from node.exchange.types import InstrumentStatus
 
 SUSPENDED: Final = int(InstrumentStatus.SUSPENDED)
@@ -169,25 +170,27 @@ def _store(month: Instrument, changes: ProductChanges) -> None:
 
 
 def list_month(state: State, command: ListInstrument, raw: bytes, events: list[Event]) -> None:
-    """List an instrument. A new month inherits its product's changes and suspension, and a contest's halt.
+    """List an instrument. A new month inherits its product's changes and suspension, a contest's halt, and a
+    Close of the market.
 
     An administrator's request keeps its terms, because the API has already filled in those that it left out.
     """
     is_new = command.instrument_id not in state.instruments
     listing.list_instrument(state, command, raw, events)
+    if not is_new:
+        return
     month = state.instruments[command.instrument_id]
     changes = changes_of(month)
-    if is_new and not changes.suspended:
+    if not changes.suspended:
         contest_halts.halt_new(state, month, events)
-    if not is_new or changes == NO_CHANGES:
-        return
     if changes.suspended:
         listing.set_instrument_status(
             state, SetInstrumentStatus(month.instrument_id, SUSPENDED, changes.reason), raw, events
         )
     is_requested = command.by and command.origin not in ("", ADDED)  # a live feed's listing has no client address
-    if not is_requested:
+    if changes != NO_CHANGES and not is_requested:
         _inherit(state, month, changes, events)
+    market_opening.close_new(state, month, events)
 
 
 HANDLERS: Final[Handlers] = {

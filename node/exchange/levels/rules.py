@@ -231,6 +231,7 @@ class Rules(NamedTuple):
     cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
     reserves_margin_steps: bool = False  # the withdrawal quota counts the coming settlement's rates (`next_margin`)
     ends_generated_quotes: bool = False  # the generator sends PlayGeneratedSnapshot, which is rejected after its stop
+    lists_closed_months: bool = False  # a month that is listed after a Close of the market starts closed
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -617,10 +618,12 @@ SIXTEEN: Final = FIFTEEN._replace(
         "cancel-all with a product code covers all of its months (it left the orders outside the main contract)",
         "the withdrawal quota leaves room for the margin that the coming settlement raises (it could liquidate)",
         "a generated snapshot that follows the generator's stop is rejected (its quotes could stay, like a live feed's)",
+        "a month that is listed while the market is closed starts closed (it traded at once)",
     ),
     cancels_products=True,
     reserves_margin_steps=True,
     ends_generated_quotes=True,
+    lists_closed_months=True,
 )
 
 LEVELS: Final = (

@@ -45,6 +45,18 @@ def status_change(instrument: Instrument, opens: bool) -> SetInstrumentStatus | 
     return None
 
 
+def close_new(state: State, month: Instrument, events: list[Event]) -> None:
+    """Close a month that is listed after a Close, unless an administrator has reopened its product since."""
+    switch = state.switch
+    is_closed = switch.cursor > 0 and not switch.opens
+    change = status_change(month, opens=False)
+    if not (state.rules.lists_closed_months and is_closed) or change is None:
+        return
+    others = (one for one in state.instruments.values() if one is not month and one.product_key == month.product_key)
+    if not any(status_change(one, opens=False) for one in others):
+        listing.set_instrument_status(state, change, b"", events)
+
+
 def has_work(state: State) -> bool:
     """Return True if some instruments have yet to follow an Open, a Close or their calendar."""
     return state.switch.is_turning or any(calendar.following for calendar in state.calendars.values())
