@@ -58,6 +58,13 @@ def warned(result: Result, *warnings: str) -> Result:
     return result
 
 
+def about_halt(call: Call) -> str:
+    """Return the warning for a request that would start trading if the whole market were not halted, or ""."""
+    if not call.context.machine.switch.halted_index:
+        return ""
+    return "the whole market is halted, so nothing trades until `market resume --all` or POST /admin/market/resume"
+
+
 @serial("contracts")
 async def create(call: Call) -> Result:
     """Create an instrument. If no trading hours (`sessions`) are given, it trades immediately and around the clock."""
@@ -141,9 +148,8 @@ async def status(call: Call) -> Result:
     named = _named(call)
     is_same = render.INSTRUMENT_STATUSES[named.status] == call.body.status
     command = admin_commands.set_instrument_status(call.principal, named.instrument_id, call.body)
-    return warned(
-        await call.submit(command), f"{named.instrument_id} was already {call.body.status}" if is_same else ""
-    )
+    warning = f"{named.instrument_id} was already {call.body.status}" if is_same else ""
+    return warned(await call.submit(command), warning, about_halt(call) if call.body.status == "active" else "")
 
 
 ROUTES: Final[tuple[Route, ...]] = (

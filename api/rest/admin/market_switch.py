@@ -13,6 +13,7 @@ from api.commands.trading import check_rules
 from api.errors import OUTCOME_UNKNOWN, Unavailable
 from api.identity.permissions import P, any_of
 from api.rest.admin.calendar import FORCE, VIEW
+from api.rest.admin.instruments import about_halt, warned
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import market_switch as schemas
 from node.exchange.codes import CLOSED, CONTINUOUS
@@ -77,7 +78,7 @@ async def open_market(call: Call) -> Result:
     Calendars return to their timetables at their next scheduled change. This ends neither a suspension nor a halt. It
     is safe to retry.
     """
-    return await _set_open(call, is_open=True)
+    return warned(await _set_open(call, is_open=True), about_halt(call))
 
 
 async def close_market(call: Call) -> Result:

@@ -17,7 +17,7 @@ from api.queries import term_changes
 from api.render import admin as admin_views
 from api.render import objects as render
 from api.rest.admin import previews
-from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, warned
+from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, about_halt, warned
 from api.rest.admin.serial import serial
 from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas import products as schemas
@@ -201,7 +201,7 @@ async def status(call: Call) -> Result:
     command = product_commands.set_product_status(call.context.machine, call.principal, months[0], call.body)
     is_same = all(month.status == command.status for month in months)
     warning = f"all months were already {render.INSTRUMENT_STATUSES[command.status]}" if is_same else ""
-    return warned(await call.submit(command), warning)
+    return warned(await call.submit(command), warning, about_halt(call) if call.body.status == "active" else "")
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -140,3 +140,11 @@ async def test_the_riskiest_account_comes_first_across_pages(office):
         assert listed["total"] == 3
         names.append([row["username"] for row in listed["accounts"]])
     assert names == [["thin", "rich"], ["root"], []]
+
+
+@pytest.mark.parametrize("path", ["/admin/market/open", "/admin/products/cu/status", f"{TERMS}/status"])
+async def test_a_request_to_start_trading_names_the_halt_that_prevents_it(node, office, path):
+    body = {"status": "active"} if path.endswith("status") else None
+    assert "halted" not in await warning(office.post(path, json=body))
+    await node.apply(commands.HaltMarket())
+    assert "the whole market is halted" in await warning(office.post(path, json=body))

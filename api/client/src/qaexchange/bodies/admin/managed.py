@@ -166,6 +166,7 @@ class MarketOpening(msgspec.Struct):
 
     trading: int  # the number of contracts that are in continuous trading now
     receipt: Receipt | None = None
+    warning: str | None = None  # set if a halt keeps the market from opening
 
 
 class HolidaysAdded(msgspec.Struct):
