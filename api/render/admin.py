@@ -140,10 +140,13 @@ def risk_row(parameters: RiskParameters, account: Account) -> dict[str, Any]:
 def payment_needed(machine: Machine, account: Account) -> render.Number | None:
     """Return the payment that takes an account below the liquidation level, or None if its level is below HIGH.
 
-    A liquidation that has begun to close lots ends at a lower ratio, so the payment is then the one that ends it.
+    A liquidation that has begun to close lots ends at a lower ratio, so the payment is then the one that ends it. A
+    debtor without margin must pay the debt.
     """
     running = machine.liquidations.running.get(account.account_id)
-    if running is not None and not running.everything:
+    if not account.margin and account.balance() < 0:
+        units = -account.balance()
+    elif running is not None and not running.everything:
         units = amount_to_end(machine, running)
     elif level(machine.risk, account) >= RiskLevel.HIGH:
         units = amount_below(account, machine.risk.liquidation_percent)

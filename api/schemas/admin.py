@@ -360,7 +360,7 @@ class ForceLiquidate(Body, frozen=True, kw_only=True):
 class RiskQuery(ListQuery, frozen=True, kw_only=True):
     risk_level: RiskLevelName | Literal[""] = ""  # Only accounts at this level.
     contest_id: Text = ""  # Only the accounts in this contest, such as K1.
-    riskiest_first: bool = False  # Sort by falling risk ratio.
+    riskiest_first: bool = False  # List debtors first, and then sort by falling risk ratio.
 
 
 class PositionLimitsQuery(ListQuery, frozen=True, kw_only=True):

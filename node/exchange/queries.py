@@ -117,10 +117,10 @@ class Census:
                 self.closed += 1
                 continue
             self.frozen += account.freeze != 0
-            balance = account.balance() if margin else 0
+            balance = account.balance()
             level = level_of(parameters, margin, balance)
             self.levels[level] += 1
-            if level >= HIGH:
+            if level >= HIGH or balance < 0:
                 near.append((balance > 0, -margin * RATIO_PARTS // max(1, balance), account))
         if near:
             self.near = sorted(self.near + near, key=_nearness)[: self._near_max]

@@ -39,10 +39,10 @@ def _contest_id(account: Account) -> str | None:
 
 
 def _risk_ratio(account: Account) -> float:
-    if not account.margin:
-        return 0
     balance = account.balance()
-    return account.margin / balance if balance > 0 else math.inf
+    if balance > 0:
+        return account.margin / balance
+    return math.inf if account.margin or balance < 0 else 0
 
 
 async def accounts(call: Call) -> Result:

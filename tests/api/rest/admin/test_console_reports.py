@@ -59,6 +59,22 @@ async def test_an_administrators_liquidation_asks_only_for_the_payment_to_the_le
     assert (await risk_of(office, office.thin))["payment_needed"] == Decimal("1000.01")
 
 
+async def test_a_debtor_without_positions_comes_first_with_the_debt_as_the_payment(node, office):
+    _, buyer = await node.add_trader("buyer", cash=80_000)
+    await node.apply(
+        commands.PlaceOrder(buyer, COPPER, 1, 0, 2, 0, 6_300),
+        commands.AdjustCash(office.thin, -20_000 * 10_000, "a fee"),
+        commands.PlaceOrder(office.thin, COPPER, -1, 2, 2, 0, 6_300),
+    )
+    first, second, *_ = (await data(office.get("/admin/risk/accounts?riskiest_first=true")))["accounts"]
+    assert (first["account_id"], first["margin_used"], second["account_id"]) == (office.thin, 0, buyer)
+    assert first["payment_needed"] == -first["balance"] == 10_070
+    listed = (await data(office.get("/api/data/statistics/risk")))["high_risk_accounts"]
+    assert (listed[0]["account_id"], listed[0]["payment_needed"]) == (office.thin, 10_070)
+    await adjust(office, 10_070)
+    assert (await risk_of(office, office.thin))["payment_needed"] is None
+
+
 async def test_only_those_who_may_see_users_get_names(node):
     root, _ = await node.add_trader("root", role=Role.ADMIN)
     officer, _ = await node.add_trader("officer", role=Role.RISK_MANAGER)
