@@ -617,7 +617,7 @@ SIXTEEN: Final = FIFTEEN._replace(
     corrects=(
         "cancel-all with a product code covers all of its months (it left the orders outside the main contract)",
         "the withdrawal quota leaves room for the margin that the coming settlement raises (it could liquidate)",
-        "a generated snapshot that follows the generator's stop is rejected (its quotes could stay, like a live feed's)",
+        "a generated snapshot that follows the generator's stop is rejected (its quotes could stay in the book)",
         "a month that is listed while the market is closed starts closed (it traded at once)",
     ),
     cancels_products=True,
