@@ -314,7 +314,7 @@ def register(body: trading_schemas.Register, password_hash: str) -> commands.Reg
     )
 
 
-def open_account(context: ApiContext, principal: Principal, body: trading_schemas.OpenAccount) -> Command:
+def open_account(context: ApiContext, principal: Principal, body: trading_schemas.OpenAccount) -> commands.OpenAccount:
     """Build the command that opens an account. Raises ApiError.
 
     Opening an account for another user requires the OpenAccount permission.

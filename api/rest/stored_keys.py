@@ -44,6 +44,8 @@ class StoredKeys:
 
     def __init__(self, machine: Machine, user: User, route: Route, body: Any) -> None:
         name: str | None = named_account(body, machine) or _account_of_order(body, machine)
+        self._administrator_keys = machine.administrator_keys
+        self._user_id = user.user_id
         self._stores: list[tuple[IdempotencyKeys, str]] = []  # each with the prefix of its keys
         if route.path == "/api/account/open":
             name = body.user_id
@@ -52,16 +54,21 @@ class StoredKeys:
             accounts = list(user.accounts.values())
         else:
             accounts = [user.accounts[name]] if name in user.accounts else []
+        self._subjects: list[str] = []  # in `administrator_keys`
         if key_field_of(route) == "client_order_id":
             self._stores += [(account.client_orders, "") for account in accounts]
         elif accounts:
             self._stores += [(account.requests, "") for account in accounts]
+            self._subjects += [account.account_id for account in accounts]
         else:  # see `idempotency.key_scope`
+            self._subjects.append(name or user.user_id)
             self._stores.append((user.requests, f"{name}/" if name and name != user.user_id else ""))
 
     def results(self, key: str) -> list[Request]:
         """Return the first results that are stored under a key: at most one for each account."""
-        return [first for store, prefix in self._stores if (first := store.get(prefix + key)) is not None]
+        found = [store.get(prefix + key) for store, prefix in self._stores]
+        found += [self._administrator_keys.get(subject, key, self._user_id) for subject in self._subjects]
+        return [first for first in found if first is not None]
 
     def is_outdated(self, key: str) -> bool:
         """Return True for a sequenced key whose result, if it had one, may have been evicted."""

@@ -64,6 +64,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "ModifyProduct": _MARGIN | {"position_limit": 500},
     "PreviewProduct": _MARGIN,
     "HaltMarket": {"reason": "a faulty price feed", "cancel_orders": False},
+    "ResumeMarket": {"halted_index": 18230},
     "SetProductStatus": {"status": "suspended", "reason": "awaiting news"},
     "CreateInstrument": {"instrument_id": "SHFE.ag3512", "pre_settlement": 8_000},
     "ModifyInstrument": _MARGIN,

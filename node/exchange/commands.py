@@ -354,7 +354,13 @@ class HaltMarket(Command, frozen=True, tag=250):
     origin: str = ""
 
 
-class ResumeMarket(Command, frozen=True, tag=251):
+class HaltCondition(Command, frozen=True, kw_only=True):
+    """The field that a resume has from rules level 16 on. `encode_command` omits it unless it is set."""
+
+    halted_index: int | None = None  # reject the command if another halt is in force
+
+
+class ResumeMarket(HaltCondition, frozen=True, tag=251):
     """End the halt of the whole market. Needs rules level 15."""
 
     by: str = ""

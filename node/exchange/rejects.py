@@ -207,6 +207,7 @@ PAYMENT_ALREADY_BOOKED: Final = Reject(
     6022, "PAYMENT_ALREADY_BOOKED", "another administrator has booked this payment", "该款项已由其他管理员入账"
 )
 EQUAL_PAYMENT_BOOKED: Final = Reject(6023, "EQUAL_PAYMENT_BOOKED", "the payment may be a duplicate", "该款项可能重复")
+HALT_CHANGED: Final = Reject(6024, "HALT_CHANGED", "another halt of the market is in force", "市场已再次暂停")
 TRADE_NOT_FOUND: Final = Reject(6030, "TRADE_NOT_FOUND", "no such trade on the open trading day", "当前交易日无此成交")
 TRADE_ALREADY_BUSTED: Final = Reject(6031, "TRADE_ALREADY_BUSTED", "the trade was already busted", "该成交已被取消")
 BUSTED_LOTS_CLOSED: Final = Reject(
@@ -252,6 +253,7 @@ BY_CODE: Final[dict[int, Reject]] = {
         CONTEST_NOT_FOUND, BAD_CONTEST, CONTEST_CONFLICT, CONTEST_NOT_OPEN, NOT_IN_CONTEST, CONTEST_ACCOUNT,
         PAYMENT_ALREADY_BOOKED,
         EQUAL_PAYMENT_BOOKED,
+        HALT_CHANGED,
         TRADE_NOT_FOUND, TRADE_ALREADY_BUSTED, BUSTED_LOTS_CLOSED, BUST_REJECTED, CORRECTION_OUTDATED, SETTLEMENT_FINAL,
         COMMAND_BLOCKED,
     )

@@ -17,6 +17,7 @@ from node.exchange.execution.risk import RiskParameters
 from node.exchange.funds.closed_accounts import ClosedAccounts
 from node.exchange.funds.ledger import AccountSums, InsuranceFund
 from node.exchange.levels.rules import Rules
+from node.exchange.limits.administrator_keys import AdministratorKeys
 from node.exchange.limits.idempotency_eviction import KeyUsage
 from node.exchange.limits.work_budget import WorkBudget
 from node.exchange.markets.generator_state import Generator
@@ -67,7 +68,8 @@ class State:
         self.account_count = 0  # ids assigned
         self.former = ClosedAccounts()
         self.ids = KeyUsage()
-        self.cashiers: dict[str, None] = {}  # ids of the users whose keys `duplicate_payments` searches
+        self.administrator_keys = AdministratorKeys()
+        self.cashiers: dict[str, None] = {}  # ids of the users whose keys from below level 16 may name payments
         self.venues: dict[str, Venue] = {}
         self.instruments: dict[str, Instrument] = {}
         self.codes: dict[str, Instrument | None] = {}  # bare code -> instrument; None: ambiguous
@@ -91,7 +93,7 @@ class State:
         self.settlements = settlements
         self.switch = MarketSwitch()
         self.change: RunningChange | None = None
-        self.restored_freezes: list[str] = []  # ids of the users whom a restore froze, until an event has reported it
+        self.restored_freezes: list[str] = []  # ids of the users and accounts that a restore froze, until reported
         self.presence = presence
         self.announcements: dict[int, Announcement] = {}
         self.announcement_count = 0

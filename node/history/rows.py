@@ -493,6 +493,7 @@ class Recorder:
         fields = msgspec.structs.asdict(command)
         actor, origin = fields.pop("by", ""), fields.pop("origin", "")
         fields.pop("unless_equal_after", None)
+        fields.pop("halted_index", None)
         for secret in SECRETS:
             fields.pop(secret, None)
         if type(command) is commands.ImportBars:

@@ -125,6 +125,8 @@ def test_released_schemas_are_unchanged(release: Path) -> None:
     for tag in ("14", "15", "66"):  # payments omit this field unless it is set, which needs level 15
         if len(before["commands"].get(tag, ())) == len(now["commands"][tag]) - 1:
             assert "unless_equal_after" in str(now["commands"][tag].pop())
+    if len(before["commands"].get("251", ())) == len(now["commands"]["251"]) - 1:  # likewise a resume, from level 16
+        assert "halted_index" in str(now["commands"]["251"].pop())
     for kind in ("commands", "events"):
         changed = {tag: now[kind].get(tag) for tag, shape in before[kind].items() if now[kind].get(tag) != shape}
         assert changed == {}, f"{kind} of {release.name} have changed; see docs/formats.md"

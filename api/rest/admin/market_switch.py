@@ -14,6 +14,7 @@ from api.errors import OUTCOME_UNKNOWN, Unavailable
 from api.identity.permissions import P, any_of
 from api.rest.admin.calendar import FORCE, VIEW
 from api.rest.admin.instruments import about_halt, warned
+from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import market_switch as schemas
 from node.exchange.codes import CLOSED, CONTINUOUS
@@ -58,10 +59,18 @@ async def halt(call: Call) -> Result:
 async def resume(call: Call) -> Result:
     """End the halt of the whole market.
 
-    Each contract follows its own status and trading hours again, so a suspended one stays suspended. It is safe to
-    retry. Needs rules level 15.
+    Each contract follows its own status and trading hours again, so a suspended one stays suspended. With the
+    `halted_index` of the halt, it is safe to retry, because it then ends no later halt. Needs rules level 15.
     """
-    return await _switch_halt(call, ResumeMarket(call.principal.user_id))
+    body: schemas.ResumeMarket = call.body
+    machine = call.context.machine
+    command = ResumeMarket(call.principal.user_id, halted_index=body.halted_index)
+    if body.halted_index is not None and not machine.rules.resumes_named_halt:  # older nodes cannot decode the field
+        await call.context.replica.read_barrier()
+        with exchange_checks(machine):
+            market_halt.check_halt(machine, command)
+        command = ResumeMarket(call.principal.user_id)
+    return await _switch_halt(call, command)
 
 
 async def _switch_halt(call: Call, command: Command) -> Result:
@@ -129,7 +138,7 @@ async def _wait_for_last_step(call: Call, has_work: Callable[[Machine], bool]) -
 ROUTES: Final[tuple[Route, ...]] = (
     read("/admin/market/halt", VIEW, halt_status),
     write("POST", "/admin/market/halt", HALT, halt, schemas.HaltMarket, relief=True),
-    write("POST", "/admin/market/resume", HALT, resume),
+    write("POST", "/admin/market/resume", HALT, resume, schemas.ResumeMarket),
     write("POST", "/admin/market/open", FORCE, open_market),
     write("POST", "/admin/market/close", FORCE, close_market),
 )

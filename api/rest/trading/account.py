@@ -18,15 +18,18 @@ from api.queries.history_pages import gap_header, gaps
 from api.render import objects as render
 from api.render import qifi, statement_tables, statement_text
 from api.rest.admin.cash import move_cash
+from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number
 from node.exchange import queries
+from node.exchange.commands import OpenAccount
 from node.exchange.events import AccountSettled
 from node.exchange.execution.evictions import may_lack_orders
 from node.exchange.funds import restrictions
 from node.exchange.funds.cash_flows import flows
 from node.exchange.funds.ledger import Account
+from node.exchange.limits.budget_checks import is_duplicate
 from node.exchange.machine import Machine
 from node.exchange.types import FUNDS_FLOWS_KEPT
 
@@ -39,13 +42,16 @@ async def open_account(call: Call) -> Result:
     """Open an account, and deposit `init_cash` into it if given. An API key needs the scope `withdraw` for that.
 
     Opening and depositing are separate commands. If the response is lost, a retry with the same `request_id` finishes
-    the work without repeating either.
+    the work without repeating either. If the deposit fails, the error names the opened account in `details.account_id`.
 
     While a user has a frozen or limited account, only an administrator can open another for that user. It inherits the
-    freeze and the limits.
+    freeze and the limits. If that freeze would forbid the deposit, no account is opened.
     """
     body: trading_schemas.OpenAccount = call.body
-    opened = await call.submit(trading_commands.open_account(call.context, call.principal, body))
+    command = trading_commands.open_account(call.context, call.principal, body)
+    if body.init_cash:
+        _check_first_deposit(call.context.machine, command)
+    opened = await call.submit(command)
     account_id = opened.data["account_id"]
     if warning := inheritance_warning(call.context.machine, opened):
         opened.data["warning"] = warning
@@ -66,6 +72,17 @@ async def open_account(call: Call) -> Result:
         )
         raise
     return Result({**opened.data, "init_cash": render.money(body.init_cash)}, funded.receipt)
+
+
+def _check_first_deposit(machine: Machine, command: OpenAccount) -> None:
+    """Raise Refused if the new account could not be funded. A retry gets its first result instead."""
+    if is_duplicate(machine, command):
+        return
+    with exchange_checks(machine):
+        user = machine.user(command.user_id)
+        restricted = restrictions.restricted_accounts(machine, user)
+        restrictions.check_opener(user, command.by, restricted)
+        restrictions.check_deposit(restricted)
 
 
 def inheritance_warning(machine: Machine, opened: Result) -> str:

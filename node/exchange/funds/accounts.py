@@ -40,7 +40,7 @@ from node.exchange.funds.ledger import NO_WITHDRAWALS, Account
 from node.exchange.identity.users import User
 from node.exchange.levels.wording import Wording
 from node.exchange.limits import quotas
-from node.exchange.limits.idempotency import IdempotentRequest
+from node.exchange.limits.idempotency import IdempotentRequest, is_administrators
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
@@ -79,6 +79,7 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
     ) as request:
         if request.repeated:
             return
+        _check_not_opened(state, command)
         _check_owner(state, user, command.by)
         debts.check(state, user, Message("debt_blocks_accounts"))
         if not is_label(command.account_name):
@@ -92,6 +93,20 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
         account = create(state, user, command.account_name, command.account_type, events)
         restrictions.inherit(state, account, restricted, events)
         request.ref = account.account_id
+
+
+def _check_not_opened(state: State, command: OpenAccount) -> None:
+    """Raise Refused if another administrator has opened an account for this user with the same key."""
+    if not is_administrators(state, command.by, command.user_id):
+        return
+    for user_id, first in state.administrator_keys.executed(command.user_id, command.request_id):
+        message = Message(
+            "account_already_opened",
+            username=state.users[user_id].username,
+            account_id=first.ref,
+            request_id=command.request_id,
+        )
+        raise Refused(rejects.REQUEST_ID_REUSED, message)
 
 
 def create(state: State, user: User, name: str, kind: int, events: list[Event]) -> Account:

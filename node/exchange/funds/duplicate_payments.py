@@ -2,27 +2,30 @@
 
 Two payments are equal if they move the same amount in the same direction on the same account.
 
-Each administrator has their own idempotency keys, so a colleague's copy of a request is not a retry. It is a duplicate
-if the colleague's key is still stored, and booked an equal payment. Whatever its key, a payment can also name the log
-index up to which its sender has seen the account's payments.
+A colleague's copy of a request is not a retry. It is a duplicate if its key has already booked a payment. Below rules
+level 16, each administrator has their own keys, and only an equal payment counts. Whatever its key, a payment can also
+name the log index up to which its sender has seen the account's payments.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
 from node.exchange import rejects
 from node.exchange.commands import AdjustCash, Deposit, Withdraw
 from node.exchange.funds.cash_flows import newest_first
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.returns import signed_amount
-from node.exchange.limits.idempotency import IdempotentRequest, Request, key_scope
+from node.exchange.limits import idempotency
+from node.exchange.limits.idempotency import IdempotentRequest, Request, is_key_used, key_scope
 from node.exchange.limits.quotas import ADMIN
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
 
 Payment = Deposit | Withdraw | AdjustCash
+CASH: Final = "cash "  # starts the `ref` of a payment's result
 
 
 def credit_of(payment: Payment) -> int:
@@ -48,20 +51,30 @@ def check_condition(state: State, account: Account, payment: Payment) -> None:
 
 def is_retry(state: State, account: Account, payment: Payment) -> bool:
     """Return True if the sender has already used the payment's key."""
-    keys, key = key_scope(
+    return is_key_used(
         state, account.requests, payment.request_id, account.account_id, payment.by, account.user.user_id
     )
-    return keys.get(key) is not None
 
 
 def check(state: State, account: Account, payment: Payment) -> None:
-    """Raise Refused if a colleague has booked this payment with the same key."""
-    if state.rules.books_payments_once and is_administrators(state, account, payment):
-        check_among(state, account, payment, state.cashiers)
+    """Raise Refused if a colleague has booked a payment with the same key."""
+    if not (state.rules.books_payments_once and is_administrators(state, account, payment)):
+        return
+    for user_id, first in state.administrator_keys.executed(account.account_id, payment.request_id):
+        if first.ref.startswith(CASH):
+            message = Message(
+                "payment_reference_used",
+                username=state.users[user_id].username,
+                account_id=account.account_id,
+                request_id=payment.request_id,
+                index=first.index,
+            )
+            raise Refused(rejects.PAYMENT_ALREADY_BOOKED, message)
+    check_among(state, account, payment, state.cashiers)
 
 
 def check_among(state: State, account: Account, payment: Payment, user_ids: Iterable[str]) -> None:
-    """Raise Refused if another of these users has booked this payment with the same key."""
+    """Raise Refused if another of these users has booked this payment with the same key, below rules level 16."""
     for user_id in user_ids:
         if user_id == payment.by:
             continue
@@ -83,8 +96,9 @@ def check_among(state: State, account: Account, payment: Payment, user_ids: Iter
 def remember(state: State, account: Account, payment: Payment, request: IdempotentRequest) -> None:
     """Store a payment's amount with its key, where `check` finds it."""
     if state.rules.books_payments_once and is_administrators(state, account, payment):
-        state.cashiers[payment.by] = None
         request.ref = _reference(payment)
+        if not state.rules.keeps_keys_by_customer:
+            state.cashiers[payment.by] = None
 
 
 def adopt(state: State) -> None:
@@ -100,14 +114,11 @@ def administrators(state: State) -> list[str]:
 
 def is_administrators(state: State, account: Account, payment: Payment) -> bool:
     """Return True for an administrator's payment with a key. A trader's own keys never collide with theirs."""
-    sender = state.users.get(payment.by)
-    if not payment.request_id or sender is None:
-        return False
-    return sender is not account.user or bool(sender.roles & ADMIN)
+    return bool(payment.request_id) and idempotency.is_administrators(state, payment.by, account.user.user_id)
 
 
 def _reference(payment: Payment) -> str:
-    return f"cash {credit_of(payment)}"
+    return f"{CASH}{credit_of(payment)}"
 
 
 def _has_booked(account: Account, first: Request, payment: Payment) -> bool:

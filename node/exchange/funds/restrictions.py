@@ -7,6 +7,8 @@ restricted user, and it inherits the restrictions.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import reduce
+from operator import or_
 from typing import Final
 
 from node.exchange import rejects
@@ -38,6 +40,13 @@ def check_opener(user: User, by: str, restricted: list[Account]) -> None:
     if restricted and by == user.user_id and not user.roles & ADMIN:
         message = Message("restriction_blocks_accounts", account_id=restricted[0].account_id)
         raise Refused(rejects.TOO_MANY_ACCOUNTS, message)
+
+
+def check_deposit(restricted: list[Account]) -> None:
+    """Raise Refused if a new account would inherit a freeze that forbids its first deposit."""
+    frozen = [account for account in restricted if account.freeze]
+    if reduce(or_, (account.freeze for account in frozen), 0) == FreezeKind.FULL:
+        raise Refused(rejects.ACCOUNT_FROZEN, Message("freeze_blocks_init_cash", account_id=frozen[0].account_id))
 
 
 def inherit(state: State, account: Account, restricted: list[Account], events: list[Event]) -> None:

@@ -232,6 +232,9 @@ class Rules(NamedTuple):
     reserves_margin_steps: bool = False  # the withdrawal quota counts the coming settlement's rates (`next_margin`)
     ends_generated_quotes: bool = False  # the generator sends PlayGeneratedSnapshot, which is rejected after its stop
     lists_closed_months: bool = False  # a month that is listed after a Close of the market starts closed
+    keeps_keys_by_customer: bool = False  # administrators' keys are kept in `administrator_keys`
+    resumes_named_halt: bool = False  # ResumeMarket can name the halt that it ends
+    restores_account_freezes: bool = False  # `restored_freezes` also lists accounts
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -619,11 +622,18 @@ SIXTEEN: Final = FIFTEEN._replace(
         "the withdrawal quota leaves room for the margin that the coming settlement raises (it could liquidate)",
         "a generated snapshot that follows the generator's stop is rejected (its quotes could stay in the book)",
         "a month that is listed while the market is closed starts closed (it traded at once)",
+        "administrators' keys are kept for each customer (16,384 later requests made a repeated payment a new one)",
+        "a reference that a colleague has used pays nothing and opens no account (only an equal payment was rejected)",
+        "a resume can name the halt that it ends (a late retry could end a newer halt)",
+        "an account whose freeze a restore has kept loses the orders that the freeze forbids (they could still trade)",
     ),
     cancels_products=True,
     reserves_margin_steps=True,
     ends_generated_quotes=True,
     lists_closed_months=True,
+    keeps_keys_by_customer=True,
+    resumes_named_halt=True,
+    restores_account_freezes=True,
 )
 
 LEVELS: Final = (

@@ -28,7 +28,7 @@ from node.exchange.commands import (
 from node.exchange.events import Event
 from node.exchange.identity.users import User
 from node.exchange.limits import work_budget
-from node.exchange.limits.idempotency import key_scope
+from node.exchange.limits.idempotency import is_key_used
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
@@ -106,11 +106,8 @@ def is_duplicate(state: State, command: Command) -> bool:
     by = getattr(command, "by", "")
     account = state.accounts.get(getattr(command, "account_id", ""))
     if account is not None:
-        owner = account.user.user_id
-        ids, key = key_scope(state, account.requests, request_id, account.account_id, by, owner)
-        return ids.get(key) is not None
+        return is_key_used(state, account.requests, request_id, account.account_id, by, account.user.user_id)
     user = state.users.get(by if isinstance(command, RelistInstrument) else getattr(command, "user_id", ""))
     if user is None:
         return False
-    ids, key = key_scope(state, user.requests, request_id, user.user_id, by, user.user_id)
-    return ids.get(key) is not None
+    return is_key_used(state, user.requests, request_id, user.user_id, by, user.user_id)

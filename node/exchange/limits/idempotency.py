@@ -1,8 +1,9 @@
 """Idempotency keys: stores the first result of each request id (RULES.md, at-most-once).
 
 Keys are stored per account (orders and funds) and per user (opening accounts), for longer than any client retries
-(`types.REQUEST_MEMORY_NS`). An administrator's requests on other users' accounts are stored with the administrator.
-An account's `sequenced_keys` may be evicted sooner. From rules level 15, a retry never finds a live order's key free.
+(`types.REQUEST_MEMORY_NS`). An administrator's requests for a customer are stored in `administrator_keys`, or with the
+administrator below rules level 16. An account's `sequenced_keys` may be evicted sooner. From rules level 15, a retry
+never finds a live order's key free.
 
 A repeat with the same bytes returns the first result; the same key with different bytes is rejected. A CRC is enough to
 compare them: only one sender's requests with the same key are compared, so a collision can only hurt that sender.
@@ -407,7 +408,9 @@ class IdempotentRequest:
     """
 
     __slots__ = (
+        "_by",
         "_events",
+        "_is_administrators",
         "_key",
         "_malformed",
         "_owners",
@@ -415,6 +418,7 @@ class IdempotentRequest:
         "_requests",
         "_scope",
         "_state",
+        "_subject",
         "fingerprint",
         "ref",
         "repeated",
@@ -436,7 +440,10 @@ class IdempotentRequest:
     ) -> None:
         self._state = state
         self._owners = requests
-        self._requests, self._key = key_scope(state, requests, request_id, scope or owner, by, owner)
+        self._by = by
+        self._subject = scope or owner
+        self._is_administrators = state.rules.keeps_keys_by_customer and is_administrators(state, by, owner)
+        self._requests, self._key = key_scope(state, requests, request_id, self._subject, by, owner)
         self._request_id = request_id
         self._events = events
         self._scope = scope
@@ -451,14 +458,18 @@ class IdempotentRequest:
             if len(self._request_id) > TEXT_MAX:
                 raise Refused(self._malformed, Message("request_id_too_long", most=TEXT_MAX))
             first = self._requests.get(self._key)
+            if first is None and self._by:
+                first = self._state.administrator_keys.get(self._subject, self._request_id, self._by)
             if first is None and self._requests is not self._owners:
                 before = self._owners.get(self._request_id)  # stored before level 4 separated the scopes
                 first = before if before is not None and before.fingerprint == self.fingerprint else None
-            if first is None:
-                self._requests.check_room(self._state, self._scope, self._key)
-            else:
+            if first is not None:
                 answer_repeated(first, self.fingerprint, self._request_id, self._scope, self._events)
                 self.repeated = True
+            elif self._is_administrators:
+                self._state.administrator_keys.make_room(self._state.real_ns)
+            else:
+                self._requests.check_room(self._state, self._scope, self._key)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
@@ -466,11 +477,11 @@ class IdempotentRequest:
             state, code, detail = self._state, 0, ""
             if isinstance(error, Refused):
                 code, detail = error.reject.code, state.rules.words.record(error.message)
-            self._requests.remember(
-                state,
-                self._key,
-                self.result or Request(self.fingerprint, state.index, state.real_ns, code, detail, self.ref),
-            )
+            result = self.result or Request(self.fingerprint, state.index, state.real_ns, code, detail, self.ref)
+            if self._is_administrators:
+                state.administrator_keys.add(self._subject, self._request_id, self._by, result)
+            else:
+                self._requests.remember(state, self._key, result)
 
 
 def _unpacked(sequence: KeySequence, request_id: str) -> Request | None:
@@ -482,11 +493,23 @@ def _unpacked(sequence: KeySequence, request_id: str) -> Request | None:
     return Request(fingerprint, index, time_ns, 0, "", "", order_id, state, filled, cost, first_trade, trades, reason)
 
 
+def is_administrators(state: State, by: str, owner: str) -> bool:
+    """Return True for a request on another user's behalf, or an administrator's own. Their keys are not a trader's."""
+    sender = state.users.get(by)
+    return sender is not None and (by != owner or bool(sender.roles & quotas.ADMIN))
+
+
+def is_key_used(state: State, requests: IdempotencyKeys, request_id: str, subject: str, by: str, owner: str) -> bool:
+    """Return True if the sender's earlier request with this key has a stored result, from any rules level."""
+    keys, key = key_scope(state, requests, request_id, subject, by, owner)
+    return keys.get(key) is not None or state.administrator_keys.get(subject, request_id, by) is not None
+
+
 def key_scope(
     state: State, requests: IdempotencyKeys, request_id: str, subject: str, by: str, owner: str
 ) -> tuple[IdempotencyKeys, str]:
     """Return the store in which a request's idempotency key is kept, and the key to use there. A request made on
-    another user's behalf uses the requester's store.
+    another user's behalf uses the requester's store. From rules level 16, that store only has its older keys.
     """
     if state.rules.ids_by_asker and by != owner and by in state.users:
         return state.users[by].requests, f"{subject}/{request_id}"

@@ -38,6 +38,7 @@ from node.exchange.funds.risk_monitor import Alert, Announced, Monitor
 from node.exchange.identity.cancel_on_disconnect import ArmedSession, ArmedSessions
 from node.exchange.identity.credentials import ApiKey, Login, LoginSource, SecondFactor
 from node.exchange.identity.users import User
+from node.exchange.limits.administrator_keys import AdministratorKeys
 from node.exchange.limits.idempotency import IdempotencyKeys, Request
 from node.exchange.limits.idempotency_eviction import KeyUsage
 from node.exchange.limits.packed_results import PackedResults
@@ -96,7 +97,7 @@ STATE: Final = Layout(
     stored="index time_ns trading_day order_count external_units fees_units announcement_count account_count "
     "expiry_count "
     "busted busted_day created_at_level idle_before_s",
-    linked="market playback generator switch change restored_freezes active_logins cashiers "
+    linked="market playback generator switch change restored_freezes active_logins cashiers administrator_keys "
     "users usernames contacts accounts venues instruments codes calendars matcher risk triggers monitor "
     "liquidations settlements imports announcements contests presence rules fund former ids",
     derived="real_ns orders levels sums work changing_phase",
@@ -121,6 +122,7 @@ REQUESTS: Final = Layout(IdempotencyKeys, linked="_by_id sequences", derived="_a
 KEY_SEQUENCE: Final = Layout(KeySequence, stored="floor next_key used_ns newest_key unpacked_key", linked="results")
 PACKED_RESULTS: Final = Layout(PackedResults, linked="blocks newest")
 IDS: Final = Layout(KeyUsage, linked="keepers spared", derived="total")
+ADMINISTRATOR_KEYS: Final = Layout(AdministratorKeys, linked="results")
 FORMER: Final = Layout(ClosedAccounts, stored="count let_go_index", linked="closing keepers")
 USAGE_RANKING: Final = Layout(UsageRanking, linked="counts classes")
 
@@ -294,6 +296,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     KEY_SEQUENCE,
     PACKED_RESULTS,
     IDS,
+    ADMINISTRATOR_KEYS,
     FORMER,
     USAGE_RANKING,
     CALENDAR,

@@ -386,4 +386,5 @@ SECTIONS: Final = (
         lambda machine: machine.cashiers,
         lambda machine, ids: machine.cashiers.update(dict.fromkeys(ids)),
     ),
+    limits.ADMINISTRATOR_KEYS,
 )

@@ -46,6 +46,7 @@ SECTIONS_SINCE: Final[Mapping[str, int]] = {
     "active_logins": 13,
     "lots_ahead": 13,
     "cashiers": 15,
+    "administrator_keys": 16,
     **dict.fromkeys(("switch", "halted_accounts"), 15),
     "restored_freezes": 15,
     "unmatched": 15,

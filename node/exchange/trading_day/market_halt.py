@@ -20,6 +20,8 @@ from node.exchange.funds.ledger import Account
 from node.exchange.identity.logins import check_known
 from node.exchange.markets import queue_places
 from node.exchange.markets.market_account import clear_orders
+from node.exchange.messages import Message
+from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
 from node.exchange.texts import check_note
 from node.exchange.trading_day import sessions
@@ -62,9 +64,17 @@ def halt_market(state: State, command: HaltMarket, raw: bytes, events: list[Even
         _work(state, events)
 
 
+def check_halt(state: State, command: ResumeMarket) -> None:
+    """Raise Refused if the command names a halt, and another one is in force."""
+    in_force = state.switch.halted_index
+    if in_force and command.halted_index not in (None, in_force):
+        raise Refused(rejects.HALT_CHANGED, Message("halt_is_newer", index=in_force, asked=command.halted_index))
+
+
 def resume_market(state: State, command: ResumeMarket, raw: bytes, events: list[Event]) -> None:
     """End the halt. The instruments reopen once the halt has cancelled the last of its orders."""
     check_level(command, state)
+    check_halt(state, command)
     switch = state.switch
     if switch.halted_index:
         switch.halted_index = 0

@@ -9,6 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 SENTENCES: Final[dict[str, tuple[str, str]]] = {
+    "account_already_opened": (
+        "{username} has already opened {account_id} with request_id {request_id!r}; a second account needs another "
+        "request_id",
+        "{username} 已用编号 {request_id!r} 开立账户 {account_id}，开立另一个账户请使用新的编号",
+    ),
     "account_already_owned": (
         "account {account_id} already belongs to user {user_id}",
         "账户 {account_id} 已属于用户 {user_id}",
@@ -590,6 +595,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "the encrypted TOTP secret or its time step is invalid; set up two-factor authentication through the API",
         "加密密钥或时间步无效，请通过接口设置双重验证",
     ),
+    "freeze_blocks_init_cash": (
+        "no account was opened, because it would inherit the freeze of {account_id} and take no deposit; lift that "
+        "freeze, or leave out init_cash",
+        "未开立账户：新账户会继承 {account_id} 的冻结，无法入金；请先解冻，或不填初始资金",
+    ),
     "freeze_kind_unknown": ("{value} is not a known freeze type", "冻结类型 {value} 无效"),
     "frozen_close_only": (
         "account {account_id} is frozen and can only close positions and cancel orders",
@@ -646,6 +656,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "gtd_day_past": (
         "gtd_day {day} must not be before the current trading day {trading_day}",
         "有效日期 {day} 不能早于当前交易日 {trading_day}",
+    ),
+    "halt_is_newer": (
+        "the market stays halted, because its halt is that of log index {index}, not {asked}; check the reason for "
+        "that halt, and resume again",
+        "市场仍处于暂停状态：当前暂停的日志序号是 {index}，不是 {asked}；请查看暂停原因后再恢复交易",
     ),
     "holiday_invalid": (
         "holidays[{index}] must be a valid date (YYYYMMDD), got {day}",
@@ -941,6 +956,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "a second one, set unless_equal_after to {index}",
         "{account_id} 已在日志序号 {index} 入账一笔相同款项，晚于 `unless_equal_after` {after}；如需再入账一笔，"
         "请将 `unless_equal_after` 设为 {index}",
+    ),
+    "payment_reference_used": (
+        "{username} has already booked a payment for {account_id} with request_id {request_id!r}, at log index "
+        "{index}; a second payment needs another request_id",
+        "{username} 已用编号 {request_id!r} 为 {account_id} 记入一笔款项（日志序号 {index}），另一笔款项请使用新的编号",
     ),
     "phase_unknown": (
         "phase must be between {least} and {most}, got {phase}",

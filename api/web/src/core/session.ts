@@ -129,7 +129,8 @@ export async function call<T>(method: string, path: string, body?: object, beare
       const expired = Date.now() > end
       const canRetry = (retry === 'same_id' && repeatable) || retry === 'after_ms'
       if (expired || !canRetry || wait > TIMEOUT_MS) {
-        if (unknown && !isDecision(response.error)) throw unknownOutcome()
+        const hasOpenedAccount = path === '/api/account/open' && 'account_id' in details && retry === 'no'
+        if (unknown && !isDecision(response.error) && !hasOpenedAccount) throw unknownOutcome()
         const error = new ApiError(response.error)
         throw expired && retry === 'after_ms' ? new NoResponse(error.message) : error
       }

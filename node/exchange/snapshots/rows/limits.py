@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
@@ -38,6 +38,25 @@ def requests_of_each[T](
         requests(owners(machine)[key]).restore(machine, request_id, Request(*fields))
 
     return Section(name, (key_column, "request_id", *Request.__struct_fields__), rows, load)
+
+
+def _administrator_key_rows(machine: Machine) -> Rows:
+    for (subject, request_id), senders in machine.administrator_keys.results.items():
+        for by, request in senders.items():
+            yield subject, request_id, by, *msgspec.structs.astuple(request)
+
+
+def _load_administrator_key(machine: Machine, row: list[Any]) -> None:
+    subject, request_id, by, *fields = row
+    machine.administrator_keys.add(subject, request_id, by, Request(*fields))
+
+
+ADMINISTRATOR_KEYS: Final = Section(
+    "administrator_keys",
+    ("subject", "request_id", "by", *Request.__struct_fields__),
+    _administrator_key_rows,
+    _load_administrator_key,
+)
 
 
 def _key_sequences(machine: Machine) -> Iterator[tuple[tuple[str, bool, str], KeySequence]]:

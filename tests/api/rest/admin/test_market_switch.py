@@ -4,7 +4,8 @@ import pytest
 
 from node.exchange.commands import AdvanceClock, RaiseRules, SetInstrumentStatus
 from node.exchange.types import InstrumentStatus, Role
-from tests.api.exchange import client, order
+from qaexchange import Conflict, TrioClient
+from tests.api.exchange import PASSWORD, client, order
 from tests.api.rest.admin.test_administration import data
 
 HALT, RESUME = "/admin/market/halt", "/admin/market/resume"
@@ -58,3 +59,17 @@ async def test_close_and_open_leave_a_suspended_contract_alone(node, office, lev
     for _ in range(2):
         assert await data(await office.post("/admin/market/open")) == {"trading": len(others)}
     assert suspended.status == InstrumentStatus.SUSPENDED
+
+
+@pytest.mark.parametrize("level", [15, 16])
+async def test_the_clients_retry_of_a_resume_ends_no_newer_halt(node, office, level):
+    await node.apply(*map(RaiseRules, range(15, level + 1)))
+    first = (await data(await office.post(HALT, json={})))["halted_index"]
+    async with TrioClient([node.url], timeout_s=60) as admin:
+        await admin.login("root", PASSWORD)
+        assert not (await admin.resume_market()).halted
+        assert not (await admin.resume_market(halted_index=first)).halted
+        second = (await admin.halt_market()).halted_index
+        with pytest.raises(Conflict, match=f"log index {second}, not {first}"):
+            await admin.resume_market(halted_index=first)
+    assert node.machine.switch.halted_index == second

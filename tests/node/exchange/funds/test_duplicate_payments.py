@@ -29,8 +29,9 @@ class Office(Driver):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_each_payment_is_booked_once_whoever_sends_it(seed):
-    rng, office = random.Random(seed), Office()
+@pytest.mark.parametrize("level", [15, 16])
+def test_each_payment_is_booked_once_whoever_sends_it(level, seed):
+    rng, office = random.Random(seed), Office(level=level)
     admins_own = office.do(commands.OpenAccount(office.admins[0], "own", 0))[0].account_id
     office.do(commands.Deposit(admins_own, 1_000 * YUAN))
     balances = {office.hers: 1_000 * YUAN, admins_own: 1_000 * YUAN}
@@ -43,12 +44,13 @@ def test_each_payment_is_booked_once_whoever_sends_it(seed):
         else:
             kind = commands.Deposit if credit > 0 else commands.Withdraw
             payment = kind(account_id, abs(credit), key, remark=remark, by=by)
-        is_own_key, is_duplicate = (by, account_id, key) in used, (account_id, key, credit) in booked
+        reference = (account_id, key, credit) if level == 15 else (account_id, key)
+        is_own_key, is_duplicate = (by, account_id, key) in used, reference in booked
         assert outcome(office.do(payment)) == (REUSED if is_own_key else BOOKED if is_duplicate else 0)
         used.add((by, account_id, key))
         duplicates += is_duplicate and not is_own_key
         if not (is_own_key or is_duplicate):
-            booked.add((account_id, key, credit))
+            booked.add(reference)
             balances[account_id] += credit
         assert office.machine.accounts[account_id].balance() == balances[account_id]
         if rng.random() < 0.1:  # as on a new leader

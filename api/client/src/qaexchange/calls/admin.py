@@ -24,6 +24,7 @@ from qaexchange.errors import (
     LOGIN_NOT_FOUND,
     USER_DELETED,
 )
+from qaexchange.market_halt import resume_market
 from qaexchange.operation import get, post, steps, write
 from qaexchange.playback import step_playback
 from qaexchange.retry import PASSWORD, QUESTION
@@ -452,9 +453,7 @@ class AdminCalls:
         With `cancel_orders`, the call returns once all resting and conditional orders are cancelled.
         """
 
-    @write("POST", "/admin/market/resume")
-    def resume_market(self) -> o.MarketHalt:
-        """End the halt of the whole market. A contract that was suspended by itself stays suspended."""
+    resume_market = steps(resume_market)
 
     @write("POST", "/admin/market/open")
     def open_market(self) -> o.MarketOpening:

@@ -9,6 +9,7 @@ import { Form, type Values } from '../../parts/Form'
 import { Panel } from '../../parts/Layout'
 
 const HALT = '/admin/market/halt'
+const RESUME = '/admin/market/resume'
 const POLL_MS = 3_000
 
 function describeHalt({ halted_ns, reason }: MarketHalt): string {
@@ -30,9 +31,8 @@ export function HaltNotice() {
 /** Each form has its own panel, so that a second click on one never reaches the other. */
 export function HaltSwitch({ changed }: { changed: () => void }) {
   const { data: halt, refetch } = useQuery<MarketHalt>(HALT, POLL_MS)
-  const sendTo = (path: string) => async (values: Values) => {
-    await call('POST', path, values)
-    refetch()
+  const sendTo = (path: string, given?: object) => async (values: Values) => {
+    await call('POST', path, { ...values, ...given }).finally(refetch)
     changed()
   }
   return (
@@ -50,7 +50,9 @@ export function HaltSwitch({ changed }: { changed: () => void }) {
       </Panel>
       <Panel title="resumeTrading">
         {halt && <p class={halt.halted ? 'wrong' : 'dim'}>{halt.halted ? describeHalt(halt) : t('marketNotHalted')}</p>}
-        {halt?.halted && <Form action="resumeTrading" send={sendTo('/admin/market/resume')} fields={[]} />}
+        {halt?.halted && (
+          <Form action="resumeTrading" send={sendTo(RESUME, { halted_index: halt.halted_index })} fields={[]} />
+        )}
       </Panel>
     </>
   )

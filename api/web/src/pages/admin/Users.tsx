@@ -136,11 +136,7 @@ function One({ id }: { id: string }) {
           <Panel title="openAccount">
             <Form
               action="openAccount"
-              send={async (values) => {
-                const made = await openAccount(id, values)
-                refetch()
-                return made
-              }}
+              send={(values) => openAccount(id, values).finally(refetch)}
               fields={[
                 { name: 'account_name', label: 'name', value: 'main' },
                 { name: 'init_cash', label: 'startingCapital', type: 'number', optional: true },
