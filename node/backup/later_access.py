@@ -88,14 +88,14 @@ def _observe_successor(revocations: Revocations, restored: Machine, successor: L
             if oldest.first <= branch_index:  # otherwise the successor's first losses look the same
                 user_ids = _losers(rebuild(oldest, oldest.first).machine, replay.machine)
                 user_ids |= _losers(rebuild(oldest, oldest.last).machine, replay.machine)
-    revocations.observe_state(replay.machine, user_ids)
+    revocations.observe_last_state(replay.machine, user_ids)
     return replay.problems
 
 
 def _losers(earlier: Machine, later: Machine) -> set[str]:
     """Return the ids of the users who have less access in a later state. Changes `earlier`."""
     losses = Revocations(earlier)
-    losses.observe_state(later)
+    losses.observe_last_state(later)
     return {user.user_id for user in losses.finish()}
 
 
@@ -146,7 +146,7 @@ class _Replay:
                 return self._finish(last)
 
     def _finish(self, last: int) -> int:
-        self._revocations.observe_state(self.machine)
+        self._revocations.observe_last_state(self.machine)
         reached = self._index
         self._skip_to(last)
         if self._skipped:

@@ -172,9 +172,9 @@ def _make(
     if options.later is not None:
         access = revoke_later_losses(rebuilt.machine, to, source, options.later, staging)
     shutil.rmtree(staging)
-    if options.id_jump is None:
-        jump = IdJump.for_age(SystemClock().wall_ns() - rebuilt.time_ns)
-    else:
+    jump = IdJump.for_age(SystemClock().wall_ns() - rebuilt.time_ns)
+    rebuilt.hub.private.skip(jump.trading)  # a socket that resumes from a number of the old cluster gets a reset
+    if options.id_jump is not None:
         jump = IdJump(options.id_jump, options.id_jump)
     jump = skip_ids(rebuilt.machine, jump, _venues(config))
     known = rebuilt.machine.usernames.get(ADMIN_USERNAME)  # without this user, the first leader registers it

@@ -16,11 +16,12 @@ from api.identity.permissions import role_names
 from node.backup.id_jump import NO_PASSWORD
 from node.exchange.events import Event, RolesChanged, UserStatusChanged
 from node.exchange.execution.risk import lacks_trading_role
-from node.exchange.funds import debtor_orders
+from node.exchange.funds import debtor_orders, restrictions
+from node.exchange.funds.ledger import Account
 from node.exchange.identity import restored_freezes
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.machine import Machine
-from node.exchange.types import Role, UserStatus
+from node.exchange.types import FreezeKind, Role, UserStatus
 from node.host.security.secrets import ADMIN_USERNAME, new_password
 
 FROZEN_REASON: Final = "frozen or deleted after the point to which the exchange was restored"
@@ -63,6 +64,16 @@ class Revocations:
                 self._limit_orders(user, later_user)
                 self._limit_keys(user, later_user)
                 self._limit_login(user, later_user)
+
+    def observe_last_state(self, last: Machine, user_ids: Container[str] | None = None) -> None:
+        """Like `observe_state`, but also take the freezes and limits that accounts still have in that state."""
+        self.observe_state(last, user_ids)
+        for later in last.accounts.values():
+            account = self._restored.accounts.get(later.account_id)
+            if account is None or account.closed or account.created_ns != later.created_ns:
+                continue
+            if user_ids is None or account.user.user_id in user_ids:
+                self._limit_account(account, later, last)
 
     def finish(self) -> list[AffectedUser]:
         """Complete the changes, and return the affected users in the order of their ids."""
@@ -111,6 +122,22 @@ class Revocations:
             user.is_stopped = True
             self._note(user, "is stopped")
 
+    def _limit_account(self, account: Account, later: Account, last: Machine) -> None:
+        if not restrictions.is_restricted(last, later):
+            return
+        freeze = account.freeze, account.allow_close
+        limits = _limits_of(account)
+        restrictions.inherit(last, account, [later], [])
+        for instrument_id in account.position_limits.keys() - self._restored.instruments.keys():
+            del account.position_limits[instrument_id]
+        if _limits_of(account) != limits:
+            self._note(account.user, f"has the later limits on {account.account_id}")
+        if (account.freeze, account.allow_close) != freeze:
+            restored_freezes.add_account(self._restored, account)
+            self._note(account.user, f"has {account.account_id} frozen ({FreezeKind(account.freeze).name.lower()})")
+            if account.live and not self._restored.rules.restores_account_freezes:
+                self._note(account.user, f"still has resting orders in {account.account_id}")
+
     def _limit_keys(self, user: User, later: User) -> None:
         for key in list(user.keys.values()):
             later_key = later.keys.get(key.key_id)
@@ -141,6 +168,10 @@ class Revocations:
             if unused != user.factor.recovery:
                 user.factor.recovery = unused
                 self._note(user, "loses the recovery codes that were used later")
+
+
+def _limits_of(account: Account) -> tuple[object, ...]:
+    return account.orders_alive_max, account.order_turnover_max, account.order_volume_max, dict(account.position_limits)
 
 
 def _secret_of(user: User) -> str:

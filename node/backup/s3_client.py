@@ -5,14 +5,17 @@ from __future__ import annotations
 import re
 import ssl
 import threading
-from functools import cache
+from functools import cache, partial
+from http import HTTPStatus
 from typing import Any, Final, Literal
 
-from botocore.awsrequest import AWSPreparedRequest, AWSResponse
+from botocore.awsrequest import AWSPreparedRequest, AWSRequest, AWSResponse
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from botocore.handlers import set_list_objects_encoding_type_url
 from botocore.httpsession import URLLib3Session
 from botocore.parsers import ResponseParserError
+from botocore.session import Session
 from botocore.utils import get_environ_proxies
 
 from consensus.network.tls_socket import clearing_errors
@@ -20,13 +23,22 @@ from node.backup.s3_keys import Keys, new_session
 
 TIMEOUT_S: Final = 60.0  # without any data transferred
 TRIES: Final = 6  # per request, for transient failures
+TIMEOUT_PAUSE_S: Final = 1.0  # after a 408
 FIRST_CONTACT_TRIES: Final = 2  # for an endpoint that has never answered: probably a typing mistake
 _WEB_PAGE: Final = re.compile(rb"\s*(<!doctype|<html|\w)", re.IGNORECASE)
 
 Addressing = Literal["path", "virtual"]
 
-_shared_session: Final = cache(new_session)  # it holds the parsed description of S3's API
 _session_lock: Final = threading.Lock()  # clients are thread-safe, but a session is not
+
+
+@cache
+def _shared_session() -> Session:
+    """Return the session that holds the parsed description of S3's API."""
+    session = new_session()
+    # Parsing the dates, which we never read, would take most of a listing's time.
+    session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=str)
+    return session
 
 
 def create_client(endpoint: str, region: str, addressing: Addressing, keys: Keys) -> Any:
@@ -45,17 +57,37 @@ def create_client(endpoint: str, region: str, addressing: Addressing, keys: Keys
     with _session_lock:
         client = _shared_session().create_client(
             "s3",
-            region_name=region,
-            endpoint_url=endpoint,
+            # botocore rejects underscores here, which a container's name or a private region may have.
+            region_name=region.replace("_", "-"),
+            endpoint_url=endpoint.replace("_", "-"),
             aws_access_key_id=keys.access_key_id,
             aws_secret_access_key=keys.secret_access_key,
             aws_session_token=keys.session_token or None,
             config=config,
         )
     transport = _Transport(endpoint)
+    client.meta.events.register("before-endpoint-resolution.s3", partial(_use_endpoint, endpoint))
+    client.meta.events.register("before-sign.s3", partial(_use_region, region))
+    # With URL encoding, SeaweedFS leaves `NextMarker` unencoded, so a prefix with a + would end a listing early.
+    client.meta.events.unregister("before-parameter-build.s3.ListObjects", set_list_objects_encoding_type_url)
+    client.meta.events.register("needs-retry.s3", _retry_timeout)
     client.meta.events.register("before-send.s3", transport.respond)
     client.meta.events.register("needs-retry.s3", transport.limit_first_contact)
     return client
+
+
+def _use_endpoint(endpoint: str, builtins: dict[str, Any], **_: object) -> None:
+    builtins["SDK::Endpoint"] = endpoint
+
+
+def _use_region(region: str, request: AWSRequest, **_: object) -> None:
+    request.context.setdefault("signing", {})["region"] = region
+
+
+def _retry_timeout(attempts: int, response: tuple[AWSResponse, object] | None, **_: object) -> float | None:
+    """Return the pause before the retry of a 408, which botocore does not retry."""
+    is_timeout = response is not None and response[0].status_code == HTTPStatus.REQUEST_TIMEOUT
+    return TIMEOUT_PAUSE_S if is_timeout and attempts < TRIES else None
 
 
 class _Transport(URLLib3Session):

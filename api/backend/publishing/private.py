@@ -121,8 +121,8 @@ class UserStream:
 
     __slots__ = ("kept", "listeners", "postponed", "seq", "spared")
 
-    def __init__(self) -> None:
-        self.seq = 0
+    def __init__(self, seq: int = 0) -> None:
+        self.seq = seq
         self.kept: deque[PrivateEvent | SavedOrders | SavedAccount] = deque()
         self.listeners: list[Listener] = []
         self.spared = 0  # how many of `kept` are protected from eviction
@@ -173,6 +173,7 @@ class PrivateStreams:
         self._new: dict[UserStream, NewEvents] = {}
         self._index = 0
         self._streams: dict[str, UserStream] = {}
+        self.start_seq = 0  # of a stream without events; above 0 in a restored exchange
         self._ages: deque[EventRun] = deque()  # the unprotected events in the buffer, oldest first
         # The stream of each protected event; these events are older than those in `_ages`.
         self._spared: deque[UserStream] = deque()
@@ -223,7 +224,7 @@ class PrivateStreams:
 
     def numbers(self) -> dict[str, int]:
         """Return the sequence number of the newest event in each user's event stream."""
-        return {user_id: stream.seq for user_id, stream in self._streams.items() if stream.seq}
+        return {user_id: stream.seq for user_id, stream in self._streams.items() if stream.seq > self.start_seq}
 
     def restore(self, numbers: Mapping[str, int]) -> None:
         """Restore the sequence numbers of users' event streams from a snapshot. The events themselves are not restored,
@@ -231,6 +232,14 @@ class PrivateStreams:
         """
         for user_id, seq in numbers.items():
             self._stream(user_id).seq = seq
+
+    def skip(self, count: int) -> None:
+        """Skip sequence numbers in every stream, also in those of future users. Take a snapshot next, because the kept
+        events no longer fit their numbers.
+        """
+        self.start_seq += count
+        for stream in self._streams.values():
+            stream.seq += count
 
     def observe(self, index: int, time_ns: int, events: list[Any]) -> None:
         """Add the trades, order changes and account changes of a just-applied log entry to the users' event streams,
@@ -366,7 +375,7 @@ class PrivateStreams:
     def _stream(self, user_id: str) -> UserStream:
         stream = self._streams.get(user_id)
         if stream is None:
-            stream = self._streams[user_id] = UserStream()
+            stream = self._streams[user_id] = UserStream(self.start_seq)
         return stream
 
     def _publish(self, stream: UserStream, events: list[Any], may_wait: bool) -> None:

@@ -41,7 +41,7 @@ class Cursor:
         return bool(identity) and self.exchange_tag not in (0, tag_of(identity))
 
     def call(self) -> bytes:
-        place = self.event_seq
+        place = self.event_seq if self.event_seq < _TAG_UNIT else REPLAY  # restores make the numbers jump
         if place != REPLAY:
             place += self.exchange_tag * _TAG_UNIT
         text = f"{self.account} {self.began_ns} {place} {self.log_index} {self.time_ns} {self.notice_index}"

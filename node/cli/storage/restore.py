@@ -12,16 +12,15 @@ import typer
 
 from node.backup import restore
 from node.backup.archive import BackupError
+from node.backup.completeness import check_nothing_is_left_out, check_shipped_log
 from node.backup.id_jump import JUMP_MAX, NO_JUMP
 from node.backup.later_access import AccessReport
 from node.backup.later_data import LaterData, find_later_data
-from node.backup.log_archive import chain
 from node.backup.owners import choose, successors
 from node.backup.point_in_time import (
     ContinuedBackup,
     Target,
     fetch_backup,
-    gap_message,
     index_of,
     one_history,
     parse_target,
@@ -70,10 +69,8 @@ def run(
         found = later.exchange.id
         if exchange is not None and found != exchange:
             raise BackupError(f"{source.path.name}: holds exchange {found or 'without users'}, not {exchange}")
-        if isinstance(source, BackupSource) and source.archive.manifest.ships_log and not config.backup.to:
-            _check_without_store(source, later, has_point)
         if path is not None and until is None:
-            _check_nothing_is_left_out(source, later, later.last_stored)
+            check_nothing_is_left_out(source, later, later.last_stored)
         elif later.has_store and isinstance(source, BackupSource):
             if choice is None:
                 warning = _other_exchanges(source, later)
@@ -81,7 +78,8 @@ def run(
             source.extend(later.config, target, scratch)
             source.check_owner()
         if path is not None and not has_point:
-            _check_nothing_is_left_out(source, later, later.last_restorable)
+            check_nothing_is_left_out(source, later, later.last_restorable)
+        check_shipped_log(source, later, has_point)
         for problem in later.problems:  # before an error that it may explain
             typer.echo(f"WARNING: {problem}.")
         options = restore.Options(id_jump, old_secrets, later)
@@ -101,36 +99,6 @@ def run(
     _report(made, source, options)
     if warning:
         typer.echo(f"WARNING: {warning}.")
-    if index == source.last and (gap := gap_message(source)):
-        typer.echo(f"WARNING: {gap}. Later entries were shipped, but could not be restored.")
-
-
-def _check_nothing_is_left_out(source: Source, later: LaterData, last_stored: int) -> None:
-    """Raise BackupError if the store goes on after the source. Only the operator knows whether its entries are wanted,
-    or hold the mistake that the restore should undo.
-    """
-    if last_stored <= source.last:
-        return
-    continued = max((segment.last for segment in chain(later.segments, source.last)), default=source.last)
-    if type(source) is BackupSource and continued >= later.last_restorable:
-        remedy = "add `--until latest`"
-    else:
-        remedy = f"leave out {source.path.name}, so that the scheduled backups are used"
-    raise BackupError(
-        f"{source.path.name} reaches entry {source.last}, but {later.config.backup.to} has later entries, up to "
-        f"{last_stored}. To restore them too, {remedy}. To give them up, use `--until {source.last}`"
-    )
-
-
-def _check_without_store(source: Source, later: LaterData, has_point: bool) -> None:
-    """Report that the configuration lacks the store of the shipped log. Raise BackupError unless a point is chosen."""
-    problem = f"the exchange in {source.path.name} shipped its log, but {later.config.path} names no backup store"
-    if not has_point:
-        raise BackupError(
-            f"{problem}. To restore that log too, put the nodes' [backup] settings into that file, and use `--until "
-            f"latest`. To give it up, use `--until {source.last}`"
-        )
-    later.problems.append(problem)
 
 
 def _other_exchanges(source: BackupSource, later: LaterData) -> str:

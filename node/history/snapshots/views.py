@@ -45,6 +45,7 @@ class Counters(msgspec.Struct, frozen=True):
     bars_begin_ns: int = 0  # earliest start of a clock-aligned bar
     has_fix: bool | msgspec.UnsetType = msgspec.UNSET  # set only from rules level 7 on
     has_packed_trades: bool | msgspec.UnsetType = msgspec.UNSET  # set from rules level 13 on
+    start_event_seq: int | msgspec.UnsetType = msgspec.UNSET  # of a user without events; set after a restore
 
 
 class _PackedTrades(msgspec.Struct):
@@ -82,6 +83,7 @@ def write(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes) -> Iterator[by
         candles.opened_ns,
         has_fix=True if hub.fix.count else msgspec.UNSET,
         has_packed_trades=tape.has_packed_snapshots or msgspec.UNSET,
+        start_event_seq=hub.private.start_seq or msgspec.UNSET,
     )
     yield _block(_encode(counters))
     if tape.has_packed_snapshots:
@@ -105,6 +107,7 @@ def restore(hub: Hub, tape: Tape, candles: Candles, quotes: Quotes, chunks: Iter
     source = _Source(chunks)
     try:
         counters = _decode_counters(source.block())
+        hub.private.start_seq = counters.start_event_seq or 0
         hub.restore(counters.event_seqs, counters.versions, dict(counters.digests))
         candles.restore(counters.bars, counters.bars_begin_ns)
         quotes.restore(counters.books_seen_ns)

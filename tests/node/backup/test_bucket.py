@@ -1,6 +1,7 @@
 """The S3 client against a scripted server on loopback: retries, checksums, addressing, TLS and error texts."""
 
 import hashlib
+import socket
 import subprocess
 import sys
 import time
@@ -274,3 +275,32 @@ def test_a_node_without_a_bucket_does_not_load_botocore():
         "import sys, node.server.app, node.backup.scheduler, node.backup.restore; sys.exit('botocore' in sys.modules)"
     )
     assert subprocess.run([sys.executable, "-c", program]).returncode == 0
+
+
+def test_an_endpoint_and_a_region_may_have_underscores(monkeypatch):
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest, **named: resolve("127.0.0.1", *rest, **named))
+    with scripted_server(ok()) as server:
+        host = f"s3_store:{urlsplit(server.url).port}"
+        monkeypatch.setenv("no_proxy", "s3_store")
+        Bucket("s3://vault/ex", f"http://{host}", "cn_north", lambda: KEYS).put("a", b"data")
+    assert server.requests[0].headers["host"] == host
+    assert "/cn_north/s3/aws4_request" in server.requests[0].headers["authorization"]
+
+
+def test_a_listing_continues_from_a_marker_with_a_plus(scripted):
+    """SeaweedFS claims URL encoding if it is asked for, but leaves the marker as it is."""
+    ending = "<EncodingType>url</EncodingType><NextMarker>ex/a+1</NextMarker>"
+    store, server = scripted(page(["a+1"], ending), page("b"))
+    assert [name for name, _ in store.names()] == ["a+1", "b"]
+    first, second = (parse_qs(urlsplit(request.target).query) for request in server.requests)
+    assert "encoding-type" not in first
+    assert second["marker"] == ["ex/a+1"]
+
+
+def test_a_408_is_retried_a_few_times(scripted):
+    store, server = scripted(error(408, ""), ok(), *[error(408, "")] * s3_client.TRIES)
+    store.put("a", b"data")
+    with pytest.raises(BackupError, match="408"):
+        store.put("a", b"data")
+    assert len(server.requests) == 2 + s3_client.TRIES

@@ -36,10 +36,11 @@ def test_the_sealing_key_and_service_credentials_are_copied_and_token_keys_are_n
     node = old_node(config, exchange)
     secrets.initialise(config)
     private_files.replace(config.secrets_dir, {"s3.json": b"{}", "mail_password": b"not a real one"})
-    assert main(["restore", str(node), "--config", str(config.path), "--to", str(tmp_path / "new")]) == 0
+    words = ["restore", str(node), "--config", str(config.path), "--to", str(tmp_path / "new")]
+    assert main([*words, "--until", str(exchange.machine.index)]) == 0
     out = capsys.readouterr().out
     assert "sealing.json, s3.json, mail_password" in out
-    assert out.count("WARNING") == out.count("WARNING: the backup store cannot be read") == 1
+    assert out.count("WARNING") == out.count("the backup store cannot be read") == 1
     copies = tmp_path / "new" / "data" / "secrets"
     for name in ("sealing.json", "s3.json", "mail_password"):
         assert private_files.read(copies / name, "") == (config.secrets_dir / name).read_bytes()

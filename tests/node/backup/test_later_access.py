@@ -201,6 +201,7 @@ def store_log(log, rng, point, how, tmp_path):
     if how == "one backup":
         return [log.back_up(log.last)]
     if how == "one disk":
+        log.back_up(4)
         return [log.write_disk(tmp_path / "survivor")]
     first = rng.randint(4, point)
     file = log.back_up(first)
@@ -347,7 +348,8 @@ async def test_an_unreadable_store_is_reported(keys, config, command, tmp_path, 
     endpoint = 'endpoint = "http://127.0.0.1:22009"\n' if "://" in store else ""
     configure(tmp_path, f'[backup]\nto = "{store}"\n{endpoint}')
     status, reported = await command("restore", file, *until, "--to", tmp_path / "new")
-    assert status == 0 and "WARNING: the backup store cannot be read" in reported
+    assert "the backup store cannot be read" in reported
+    assert status == 0 if 6 in until else status == 1 and "`--until 6`" in reported
 
 
 async def test_the_store_is_found_although_the_new_cluster_has_another_name(keys, config, command, tmp_path):

@@ -138,7 +138,9 @@ async def test_a_gap_is_reported_everywhere_until_another_node_fills_it(config, 
     status, reported = await command("restore", "--to", tmp_path / "a", "--until", 35)
     assert status == 1 and "lacks entries 21 to 30" in reported
     status, reported = await command("restore", "--to", tmp_path / "a")
-    assert status == 0 and ") at entry 20" in reported and "WARNING: the shipped log lacks entries 21 to 30" in reported
+    assert status == 1 and "lacks entries 21 to 30" in reported and "`--until 20`" in reported
+    status, reported = await command("restore", "--to", tmp_path / "a", "--until", 20)
+    assert status == 0 and ") at entry 20" in reported
     assert "the drill failed: the shipped log lacks entries 21 to 30" in (await command("backup", "drill"))[1]
     back_up(config, 35)
     drill = json.loads((await command("backup", "drill", "--json"))[1])

@@ -166,6 +166,10 @@ async def test_a_restore_returns_the_acknowledged_orders(seed, tmp_path, monkeyp
 
 async def check_restore(exchange, target):
     words = ["restore", "--to", str(target), "--id-jump", "0", "--config", str(exchange.config.path)]
+    newest = exchange.backups()[0]
+    if not any(exchange.store.glob(f"log/*.{newest.exchange}.log")):  # nothing shows that no segment was lost
+        assert await trio.to_thread.run_sync(main, words) == 1
+        words += ["--until", str(newest.entry)]
     assert await trio.to_thread.run_sync(main, words) == 0
     restored = load_config(target / "cluster.toml", environ={})
     directory = restored.node_dir(restored.founders[0].name)

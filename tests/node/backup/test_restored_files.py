@@ -91,7 +91,8 @@ def test_every_node_gets_the_recording_that_is_playing(config, tmp_path, recorde
 
 async def test_missing_files_of_the_recording_are_reported(config, command, tmp_path):
     directory, (manifest, part) = playing(config)
+    last = open_source(directory).last
     for digest, warning in ((part, "1 of its 1 files are missing"), (manifest, "its files are missing")):
         (directory / "recordings" / digest).write_bytes(b"damaged")
-        status, reported = await command("restore", directory, "--to", tmp_path / digest)
+        status, reported = await command("restore", directory, "--until", last, "--to", tmp_path / digest)
         assert status == 0 and f"WARNING: the recording 'ticks.csv' was playing, and {warning}" in reported

@@ -135,7 +135,7 @@ def test_a_node_that_must_be_added_again_gets_the_secrets(old):
 
 
 def test_a_path_of_this_computer_in_the_bundles_gets_a_warning(old, tmp_path, capsys):
-    old.path.write_text(with_table(old.path.read_text(), "backup", {"to": "store"}))
+    old.path.write_text(with_table(old.path.read_text(), "backup", {"to": "store", "log_every_seconds": 0}))
     restore(old)
     assert f"WARNING: [backup] to was a relative path, and is now {tmp_path}/store" in capsys.readouterr().out
 

@@ -42,7 +42,7 @@ def catch_up(recording):
 
 
 def test_each_frozen_user_gets_one_row_that_ends_in_the_true_status(monkeypatch):
-    monkeypatch.setattr(restored_freezes, "USERS_PER_COMMAND", 1)
+    monkeypatch.setattr(restored_freezes, "EVENTS_PER_COMMAND", 1)
     driver = Driver(copper())
     frozen, pardoned, stopped, _ = (driver.machine.accounts[driver.account()].user.user_id for _ in range(4))
     lost = [commands.SetUserStatus(user_id, int(UserStatus.FROZEN)) for user_id in (frozen, pardoned)]
