@@ -97,7 +97,7 @@ class Ticks:
                 if names := list(new):
                     await self._quote_wait.wait(names, self._wake)
                     books = await self._socket.subscribe_orderbooks(names, depth=DEPTH)
-                    feeds = await self._socket.subscribe_many("tick", names)
+                    feeds = await self._socket.subscribe_many("tick", names, shared=True)  # a retry adds no feed
                     for terms, book, feed in zip(new.values(), books, feeds, strict=True):
                         contract = self._contracts[terms.instrument_id] = _Contract(terms, book, await _next_tick(feed))
                         contract.has_closed = self._market.has_closed(terms)

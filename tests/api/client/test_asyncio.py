@@ -62,7 +62,8 @@ async def test_a_socket_outlives_the_task_and_the_loop_that_opened_it(node):
     async def trade():
         book = await socket.subscribe_orderbook("cu")
         ticks = await socket.subscribe("tick", "cu")
-        assert ticks is await socket.subscribe("tick", "cu")
+        assert ticks is not await socket.subscribe("tick", "cu")
+        assert await socket.subscribe("tick", "cu", shared=True) is await socket.subscribe("tick", "cu", shared=True)
         await socket.subscribe("kline", "cu")
         results = await asyncio.gather(*(socket.submit(order(account)) for _ in range(30)))
         assert [result.order_id for result in results] == [f"O{number:010d}" for number in range(1, 31)]

@@ -87,9 +87,10 @@ async def test_each_feed_of_its_own_has_every_message(node):
     alice, ours = await node.add_trader("alice")
     _, theirs = await node.add_trader("bob")
     async with socket(node, alice) as opened:
-        common = await opened.subscribe("trades", "cu")
-        own = await opened.subscribe("trades", COPPER, shared=False)
-        assert await opened.subscribe("trades", "cu") is common
+        common = await opened.subscribe("trades", "cu", shared=True)
+        own = await opened.subscribe("trades", COPPER)
+        other = await opened.subscribe("trades", COPPER)
+        assert await opened.subscribe("trades", "cu", shared=True) is common
         for lots in (1, 2, 3):
             await node.apply(PlaceOrder(ours, COPPER, 1, 0, lots, 0, 7_000))
             await node.apply(PlaceOrder(theirs, COPPER, -1, 0, lots, 0, 7_000))
@@ -98,7 +99,8 @@ async def test_each_feed_of_its_own_has_every_message(node):
                 await opened.unsubscribe(common)
         await until(lambda: len(own) == 3)
         assert [message.trades[0].volume async for message in common] == [1, 2]
-        assert [message.trades[0].volume for message in await unread(own)] == [1, 2, 3]
+        for feed in (own, other):
+            assert [message.trades[0].volume for message in await unread(feed)] == [1, 2, 3]
         state = await anext(await opened.subscribe("tick", COPPER))
         assert await unread(await opened.subscribe("tick", COPPER, shared=False)) == [state]
 

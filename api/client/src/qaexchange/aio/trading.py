@@ -102,14 +102,14 @@ class AsyncTradingSocket:
         return AsyncTicket(await self._call(partial(self._socket.begin, list(requests), timeout_s=timeout_s)), self)
 
     async def subscribe(
-        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = True
+        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = False
     ) -> AsyncFeed:
         """Subscribe to a channel and return its feed, like `TradingSocket.subscribe`."""
         (feed,) = await self.subscribe_many(channel, [instrument_id], period=period, shared=shared)
         return feed
 
     async def subscribe_many(
-        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = True
+        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = False
     ) -> list[AsyncFeed]:
         """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
 

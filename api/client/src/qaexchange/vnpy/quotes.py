@@ -48,7 +48,7 @@ class Quotes:
 
     async def follow(self, instrument_id: str) -> None:
         """Subscribe to an instrument's market data until the socket closes. Raises ClientError if it does not exist."""
-        feed = await self._socket.subscribe("tick", instrument_id)
+        feed = await self._socket.subscribe("tick", instrument_id, shared=True)  # it may be followed already
         instrument_id = feed.key[1]  # the full id, with the exchange prefix
         if instrument_id in self._followed:
             return

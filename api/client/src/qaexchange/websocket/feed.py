@@ -61,7 +61,7 @@ class Feed(Inbox[FeedMessage]):
         self._notices_seen: deque[tuple[str, int]] = deque(maxlen=NOTICES_REMEMBERED)
         # A socket has one source per channel. It buffers nothing, and passes its messages to the program's feeds.
         self._readers: list[Feed] = []
-        self._shared: Feed | None = None  # the reader that `subscribe` returns by default
+        self._shared: Feed | None = None  # the reader that `subscribe` returns with `shared=True`
         self._state: deque[FeedMessage] = deque(maxlen=_STATE_LENGTHS.get(key[0], 0))
 
     @property

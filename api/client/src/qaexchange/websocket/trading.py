@@ -237,12 +237,12 @@ class TradingSocket:
             await self._change("unsubscribe", subscription(key), lambda _: self._subscriptions.renew([key]), timeout_s)
 
     async def subscribe(
-        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = True
+        self, channel: Channel, instrument_id: str = "", *, period: str = "1m", shared: bool = False
     ) -> Feed:
         """Subscribe to a channel and return its `Feed`.
 
-        By default, all callers get the same feed of a channel and instrument, and each message goes to one of its
-        readers. With `shared=False`, the caller gets a feed of its own, which has every message.
+        Each call returns a feed of its own, which has every message. All calls with `shared=True` return the same feed
+        of a channel and instrument, and each of its messages goes to one of its readers.
 
         `tick`, `last_price`, `trades` and `kline` need an instrument; `period` is 3s, 1m, 5m, 15m, 30m, 60m or 1d.
         `announcements`, `conditional` (changes to your conditional orders) and `notices` (margin calls, liquidations
@@ -255,7 +255,7 @@ class TradingSocket:
         return feed
 
     async def subscribe_many(
-        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = True
+        self, channel: Channel, instrument_ids: str | Iterable[str], *, period: str = "1m", shared: bool = False
     ) -> list[Feed]:
         """Do the same as `subscribe` in one request, for a list of names, or names separated by commas."""
         names = _names(instrument_ids)
