@@ -92,6 +92,12 @@ def test_chart_passes_the_linter_and_the_schemas_and_always_renders_the_same(val
             validator.validate(one, validator.latest_version(), strict=True)
 
 
+@pytest.mark.parametrize(("kind", "policy"), [("LoadBalancer", "Local"), ("ClusterIP", None)])
+def test_a_load_balancer_keeps_the_clients_addresses(kind, policy):
+    service = render(f"service: {{type: {kind}}}")["Service qaexchange-api"]
+    assert service["spec"].get("externalTrafficPolicy") == policy
+
+
 def test_settings_arrive_unchanged(tmp_path):
     objects = render(EVERYTHING, "desk")
     config = loaded(objects, tmp_path, "desk")

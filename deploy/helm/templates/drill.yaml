@@ -18,6 +18,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 0
+      ttlSecondsAfterFinished: 86400  # or the CronJob would keep a failed Job, and its alert, for ever
       activeDeadlineSeconds: {{ int .Values.drill.deadlineSeconds }}  # a drill that hangs would prevent all later ones
       template:
         metadata:

@@ -29,6 +29,9 @@ metadata:
 spec:
   # For clients: any ready node, which forwards to the leader.
   type: {{ .Values.service.type }}
+  {{- if eq .Values.service.type "LoadBalancer" }}
+  externalTrafficPolicy: Local  # or kube-proxy would replace each client's address with a machine's
+  {{- end }}
   selector:
     {{- include "qaexchange.nodeLabels" . | nindent 4 }}
   ports:

@@ -19,7 +19,7 @@ from node.host.errors import OperatorError
 app = group("")
 
 PASSWORD: Final = "QAEXCHANGE_FEED_PASSWORD"  # noqa: S105 (the name of a variable)
-_FRONT: Final = re.compile(r"(tcp|ssl)://[\w.-]{1,200}:\d{1,5}", re.ASCII)
+_FRONT: Final = re.compile(r"tcp://[\w.-]{1,200}:\d{1,5}", re.ASCII)
 
 
 class _Terminated(SystemExit):

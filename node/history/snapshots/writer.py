@@ -29,6 +29,7 @@ import math
 import os
 import signal
 import socket
+import warnings
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final, NoReturn
@@ -112,6 +113,8 @@ class Snapshotter:
         """Fork the child and return its pid. Signals are blocked until the child has reset the parent's handlers."""
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
+            # Under PYTHONWARNINGS=error, this warning would fail every snapshot.
+            warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning, __name__)
             pid = os.fork()
             if pid == 0:
                 _child(machine, before, fd, report.fileno(), mask, self._total_s)
