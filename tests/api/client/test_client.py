@@ -276,6 +276,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(admin, "set_product_status", "cu", "active")
         await of(admin, "halt_market", reason="news")
         await of(admin, "market_halt")
+        await of(admin, "open_market")  # it warns of the halt
         await of(admin, "resume_market")
         await of(admin, "product", "cu")
         await of(admin, "products")
