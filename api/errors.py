@@ -106,6 +106,9 @@ CHANGES_PRUNED: Final = ErrorCode(
 CHANGES_MISSING: Final = ErrorCode(
     9031, "CHANGES_MISSING", 503, "this node lacks changes after the cursor", "本节点缺少游标之后的变更"
 )
+CHANGES_HIDDEN: Final = ErrorCode(
+    9033, "CHANGES_HIDDEN", 403, "you may no longer see all changes after the cursor", "您已无权查看游标之后的全部变更"
+)
 CURSOR_DIVERGED: Final = ErrorCode(
     9032, "CURSOR_DIVERGED", 409, "the cursor is not in this exchange's history", "游标不属于本交易所的历史"
 )
@@ -117,7 +120,7 @@ API_CODES: Final[tuple[ErrorCode, ...]] = (
     NOT_AUTHENTICATED, BAD_REQUEST, TOO_MANY_REQUESTS, SERVICE_UNAVAILABLE, PERMISSION_DENIED, ROUTE_NOT_FOUND,
     METHOD_NOT_ALLOWED, BODY_TOO_LARGE, ORIGIN_REFUSED, SLOW_CONSUMER, TOKEN_REVOKED,
     RECORD_NOT_FOUND, LOGIN_DELAYED, SECOND_FACTOR_NEEDED, SECOND_FACTOR_WRONG, SECOND_FACTOR_MISSING,
-    CHANGES_PRUNED, CHANGES_MISSING, CURSOR_DIVERGED,
+    CHANGES_PRUNED, CHANGES_MISSING, CURSOR_DIVERGED, CHANGES_HIDDEN,
 )  # fmt: skip
 
 # Sources: curl(1), --location-trusted; httpx, Client._redirect_headers.
@@ -287,6 +290,15 @@ class Malformed(ApiError):
 class Unauthenticated(ApiError):
     def __init__(self, message: str = "", code: ErrorCode = NOT_AUTHENTICATED, *, zh: str = "") -> None:
         super().__init__(code, message, zh=zh, headers={"WWW-Authenticate": "Bearer"})
+
+
+class Suspended(Unauthenticated):
+    """The error for an API key that does not work now, but may again: its user is frozen, or the key is suspended."""
+
+    def __init__(self, message: str, code: ErrorCode = NOT_AUTHENTICATED, *, zh: str = "") -> None:
+        ApiError.__init__(
+            self, code, message, message_zh=zh, details={"suspended": True}, headers={"WWW-Authenticate": "Bearer"}
+        )
 
 
 class Forbidden(ApiError):

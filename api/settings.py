@@ -41,7 +41,7 @@ class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     second_factor: SecondFactor = SecondFactor.OPTIONAL
     password_cost: Annotated[int, msgspec.Meta(ge=PASSWORD_COST_MIN, le=16)] = 12  # bcrypt cost
     refuse_common_passwords: bool = True  # for new users; a password change always refuses them
-    password_for_keys: bool = False  # creating an API key needs the password even right after a login
+    password_for_keys: bool = False  # a recent login never stands in for the password
     open_registration: bool = True  # anybody may register; otherwise only administrators create users
     body_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 1_048_576
     frame_bytes_max: Annotated[int, msgspec.Meta(ge=1_024, le=16_777_216)] = 65_536

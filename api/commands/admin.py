@@ -70,7 +70,7 @@ def role_mask(names: list[schemas.RoleName]) -> int:
 # Users
 
 
-def create_user(principal: Principal, body: schemas.CreateUser, password_hash: str) -> commands.RegisterUser:
+def create_user(principal: Principal, body: schemas.UserFields, password_hash: str) -> commands.RegisterUser:
     return commands.RegisterUser(
         body.username,
         password_hash,

@@ -31,8 +31,11 @@ from node.exchange.events import (
     InstrumentListed,
     InstrumentModified,
     InstrumentStatusChanged,
+    IssuedKeysEnded,
     KeyCreated,
     KeyEnded,
+    KeysTakenOver,
+    KeySuspended,
     LimitsSet,
     LiquidationStarted,
     LoginEnded,
@@ -66,7 +69,20 @@ def _roles_changed(events: list[Event]) -> dict[str, Any]:
         "user_id": event.user_id,
         "roles": role_names(event.roles),
         "message": "all tokens of this user were revoked",
+        **suspended_keys(events),
     }
+
+
+def suspended_keys(events: list[Event]) -> dict[str, int]:
+    """Return the field that counts the suspended keys of the command's user, if that user has issued any."""
+    count = sum(isinstance(event, KeySuspended) for event in events)
+    return {"suspended_keys": count} if count else {}
+
+
+def _issued_keys_changed(events: list[Event]) -> dict[str, Any]:
+    event = events[0]
+    assert isinstance(event, KeysTakenOver | IssuedKeysEnded)
+    return {"user_id": event.user_id, "count": event.count}
 
 
 def _user_status(events: list[Event]) -> dict[str, Any]:
@@ -74,7 +90,7 @@ def _user_status(events: list[Event]) -> dict[str, Any]:
     assert isinstance(event, UserStatusChanged)
     closed = [later.account_id for later in events if isinstance(later, AccountClosed)]
     data = {"user_id": event.user_id, "status": admin_views.USER_STATUSES[event.status], "reason": event.reason or None}
-    return {**data, "closed_accounts": closed} if closed else data
+    return {**data, **({"closed_accounts": closed} if closed else {}), **suspended_keys(events)}
 
 
 def _profile_set(events: list[Event]) -> dict[str, Any]:
@@ -290,6 +306,8 @@ BY_EVENT: Final[dict[type[Event], Any]] = {
     LoginEnded: _login_ended,
     KeyCreated: _key_created,
     KeyEnded: _key_ended,
+    KeysTakenOver: _issued_keys_changed,
+    IssuedKeysEnded: _issued_keys_changed,
     FactorSet: _factor_set,
     FactorEnded: _factor_ended,
     CodeUsed: _code_used,

@@ -302,7 +302,8 @@ def _moved(events: list[Event]) -> dict[str, Any]:
 def _revoked(events: list[Event]) -> dict[str, Any]:
     event = events[0]
     assert isinstance(event, TokensRevoked)
-    return {"user_id": event.user_id, "message": "all tokens of this user were revoked"}
+    suspended = admin_results_commands.suspended_keys(events)
+    return {"user_id": event.user_id, "message": "all tokens of this user were revoked", **suspended}
 
 
 def _prices_set(events: list[Event]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from hashlib import sha256
 from typing import Final, NamedTuple
 
-from api.errors import Unauthenticated
+from api.errors import Suspended, Unauthenticated
 from api.identity.client_address import is_within
 from api.identity.tokens import ACTIVE, ANY, Claims, Grant
 from node.exchange.identity.credentials import ApiKey
@@ -70,8 +70,14 @@ def verify(text: str, users: Mapping[str, User], now_s: float, address: str) -> 
     if user is None or key is None or not hmac.compare_digest(key.digest, _digest(text)):
         raise Unauthenticated("API key is invalid or has been revoked", zh="密钥无效或已被撤销")
     if user.status != ACTIVE:
-        raise Unauthenticated("the API key's user is frozen or deleted", zh="密钥所属用户已被冻结或注销")
+        raise Suspended("the API key's user is frozen or deleted", zh="密钥所属用户已被冻结或注销")
     check(key, now_s, address)
+    if key.suspension:
+        raise Suspended(
+            f"API key {key.name!r} is suspended, because the access of the administrator who issued it has ended; "
+            "an administrator can resume it with `qaexchange user take-over-keys`",
+            zh=f"密钥“{key.name}”已暂停使用，因为签发它的管理员已失去权限；请联系管理员",
+        )
     expires_s = key.expires_ns // 10**9 or NEVER_S
     return user, Claims("", user.user_id, ANY, expires_s, Grant(key_id=key.key_id), user.roles)
 

@@ -15,6 +15,7 @@ from api.errors import (
     SECOND_FACTOR_NEEDED,
     ApiError,
     Refused,
+    Suspended,
     Unauthenticated,
     bootstrapping,
 )
@@ -100,6 +101,8 @@ async def _by_key(services: Services, name: str, key: str, origin: str) -> tuple
             user_id = ""
         failure = RecordAccess("login", user_id, LOGIN_FAILED.code, str(error))
         await _record(services, failure, origin_of(origin, key_id))
+        if isinstance(error, Suspended):
+            raise Suspended(str(error), LOGIN_FAILED, zh=error.body.message_zh) from None
         raise Unauthenticated(str(error), LOGIN_FAILED) from None
     return user, claims
 

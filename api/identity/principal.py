@@ -42,7 +42,9 @@ class Principal:
         if not key_id:
             return permissions_of(self.user.roles)
         key = self.user.keys.get(key_id)  # None if it was just revoked
-        return permissions_of_key(self.user.roles, key.scopes, key.roles) if key is not None else frozenset()
+        if key is None or key.suspension:
+            return frozenset()
+        return permissions_of_key(self.user.roles, key.scopes, key.roles)
 
     def may(self, permission: Permission) -> bool:
         return permission in self.permissions

@@ -153,7 +153,7 @@ class Claims:
             return False
         if self.roles not in (ANY, user.roles):
             return False
-        if grant.key_id and grant.key_id not in user.keys:
+        if grant.key_id and ((key := user.keys.get(grant.key_id)) is None or key.suspension):
             return False
         login = user.logins.get(grant.login_id)
         return login is None or not login.ended_ns

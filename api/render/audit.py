@@ -40,6 +40,7 @@ ACTION_NAMES: Final = {
     "EndLogin": "RevokeSession",
     "EndKey": "RevokeKey",
     "EndKeyAndIssued": "RevokeKey",
+    "EndIssuedKeys": "RevokeIssuedKeys",
     "SetFactor": "EnableSecondFactor",
     "EndFactor": "DisableSecondFactor",
     "UseCode": "UseSecondFactor",

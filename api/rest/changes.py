@@ -22,7 +22,16 @@ from api.change_ports import (
     CursorDiverged,
     Selection,
 )
-from api.errors import CHANGES_MISSING, CHANGES_PRUNED, CURSOR_DIVERGED, ApiError, Forbidden, Malformed, Unauthenticated
+from api.errors import (
+    CHANGES_HIDDEN,
+    CHANGES_MISSING,
+    CHANGES_PRUNED,
+    CURSOR_DIVERGED,
+    ApiError,
+    Forbidden,
+    Malformed,
+    Unauthenticated,
+)
 from api.http.messages import unavailable
 from api.identity.permissions import P, any_of
 from api.limits import request_cost
@@ -36,7 +45,11 @@ from node.exchange.machine import Machine
 from node.views.exchange_identity import identity_of
 
 NOW: Final = "now"
-_CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?")
+_CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?(?:-r([0-9a-f]{1,4}))?")
+# A cursor has a bit for each of these tables that its reader could see in full. Add new tables only at the end.
+_RESTRICTED: Final = (
+    "orders", "fills", "funds", "order_fees", "positions", "statements", "corrections", "accounts", "users",
+)  # fmt: skip
 
 
 async def changes(call: Call) -> Result:
@@ -46,11 +59,13 @@ async def changes(call: Call) -> Result:
     next request. You then get every change exactly once, also across failovers. You see all accounts if your roles
     allow that, and otherwise your own.
 
-    A cursor that cannot be continued gets `CHANGES_PRUNED`, `CHANGES_MISSING` or `CURSOR_DIVERGED`.
+    A cursor that cannot be continued gets `CHANGES_PRUNED`, `CHANGES_MISSING`, `CHANGES_HIDDEN` or `CURSOR_DIVERGED`.
     """
     query: ChangesQuery = call.query
     select = partial(_selection, call, _tables(query.tables))
     select()
+    rights = _rights(call)
+    _check_rights(query, rights)
     try:
         page = await _read(call, select)
     except QueryRefused as refused:
@@ -68,9 +83,32 @@ async def changes(call: Call) -> Result:
             await trio.lowlevel.checkpoint()
         pieces.append(big_integers.rewritten(piece) if query.big_integers == "text" else piece)
     rows = msgspec.Raw(b"[%b]" % b",".join(pieces))
-    return Result(
-        {"changes": rows, "cursor": _format_cursor(call.context.machine, page.last), "has_more": page.has_more}
-    )
+    cursor = _format_cursor(call.context.machine, page.last, rights)
+    return Result({"changes": rows, "cursor": cursor, "has_more": page.has_more})
+
+
+def _rights(call: Call) -> int:
+    """Return the mask of the restricted tables that the caller sees in full. A change of roles ends the request."""
+    scope = scope_of(call.context.machine, call.principal)
+    return sum(1 << bit for bit, table in enumerate(_RESTRICTED) if table in scope and scope[table] is None)
+
+
+def _check_rights(query: ChangesQuery, rights: int) -> None:
+    """Raise ApiError if the cursor would pass over rows that its earlier reader could see, and the caller cannot."""
+    match = _CURSOR.fullmatch(query.after)
+    if match is None or match[4] is None or query.allow_gaps:
+        return
+    lost = int(match[4], 16) & ~rights
+    wanted = _tables(query.tables) or TABLES
+    hidden = [table for bit, table in enumerate(_RESTRICTED) if lost >> bit & 1 and table in wanted]
+    if hidden:
+        raise ApiError(
+            CHANGES_HIDDEN,
+            f"after: this cursor was read with the right to see all rows of {', '.join(hidden)}, which you lack. Go on "
+            "with a key that has this right, or pass allow_gaps=true to go on without those rows",
+            zh="请改用有权查看全部账户的密钥，或用 allow_gaps=true 跳过这些记录",
+            details={"tables": hidden},
+        )
 
 
 async def _read(call: Call, select: partial[Selection]) -> Changes:
@@ -122,11 +160,15 @@ def _selection(call: Call, names: list[str]) -> Selection:
     return selection
 
 
-def _format_cursor(machine: Machine, entry: Cursor) -> str:
+def _format_cursor(machine: Machine, entry: Cursor, rights: int) -> str:
     """Format a cursor. A recording's clock repeats its times after a restore, so the cursor then has the identity."""
     index, time_ns = entry
     text = f"{index}-{time_ns}"
-    return f"{text}-{identity_of(machine)}" if machine.playback.recorded_time and entry != START else text
+    if machine.playback.recorded_time and entry != START:
+        text += f"-{identity_of(machine)}"
+    if rights and machine.rules.cursors_have_rights:  # nodes of 0.20.0 reject this part
+        text += f"-r{rights:x}"
+    return text
 
 
 def _parse_cursor(machine: Machine, cursor: str) -> Cursor:

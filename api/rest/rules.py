@@ -15,6 +15,7 @@ from api.context import ApiContext
 from api.errors import RULES_UNKNOWN, ApiError, Refused
 from api.identity.permissions import P, any_of
 from api.ports import MemberRules
+from api.render.issued_keys import LISTED_MAX, to_be_suspended
 from api.rest.route import Call, Result, Route, write
 from api.schemas.trading import Body
 from node.exchange import rejects
@@ -48,7 +49,8 @@ def shown(context: ApiContext) -> dict[str, Any]:
 async def raise_rules(call: Call) -> Result:
     """Upgrade the cluster to a newer version of the trading rules (rules level).
 
-    Every member must support it. Versions are activated one at a time, and this cannot be undone.
+    Every member must support it. Versions are activated one at a time, and this cannot be undone. The
+    response names the customers' keys that the switch has suspended.
     """
     body: SetRules = call.body
     context = call.context
@@ -80,7 +82,9 @@ async def raise_rules(call: Call) -> Result:
         call.check_again()
         await call.submit(RaiseRules(rules.level, rules.release, call.principal.user_id))
         log.warning("rules raised to level %d, requested by user %s", rules.level, call.principal.user_id)
-    return Result({"level": context.machine.rules.level, "raised_from": before, "release": context.release})
+    data = {"level": context.machine.rules.level, "raised_from": before, "release": context.release}
+    suspended = to_be_suspended(context.machine, LEVELS[before - 1], context.machine.rules)
+    return Result({**data, "suspended_keys": len(suspended), "first_suspended_keys": suspended[:LISTED_MAX]})
 
 
 def check(rules: Rules, members: Sequence[MemberRules]) -> None:

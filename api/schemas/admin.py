@@ -46,7 +46,7 @@ Seconds = Annotated[int, Meta(ge=0, le=48 * 3600)]
 # Users
 
 
-class CreateUser(Body, frozen=True, kw_only=True):
+class UserFields(Body, frozen=True, kw_only=True):
     username: Id
     # The first password, of 8 to 72 bytes. A Trader needs none, and then uses the API keys that you issue.
     password: NewPassword | None = None
@@ -57,8 +57,24 @@ class CreateUser(Body, frozen=True, kw_only=True):
     request_id: Text = ""
 
 
+class CreateUser(UserFields, frozen=True, kw_only=True):
+    # Your own password. It is needed for the role Admin, unless you logged in within the last ten minutes.
+    own_password: str = ""
+    code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
+
+
+class OwnPassword(Body, frozen=True, kw_only=True):
+    """Your own password and code, for a request that needs them unless you logged in within the last ten minutes."""
+
+    own_password: str = ""  # Your own password.
+    code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
+
+
 class SetRoles(Body, frozen=True, kw_only=True):
     roles: Annotated[list[RoleName], Meta(min_length=1, max_length=6)]  # The new roles. They replace all current ones.
+    # Your own password. It is needed to grant Admin, unless you logged in within the last ten minutes.
+    own_password: str = ""
+    code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 
 
 class Reason(Body, frozen=True, kw_only=True):
@@ -67,6 +83,9 @@ class Reason(Body, frozen=True, kw_only=True):
 
 class ResetPassword(Body, frozen=True, kw_only=True):
     new_password: NewPassword
+    # Your own password. It is needed if the user is staff, unless you logged in within the last ten minutes.
+    own_password: str = ""
+    code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 
 
 class RecoverPassword(Body, frozen=True, kw_only=True):

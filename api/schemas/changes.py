@@ -21,4 +21,5 @@ class ChangesQuery(ReadQuery, frozen=True, kw_only=True):
     # The page ends with the log entry that brings it to this many changes, or earlier.
     limit: Annotated[int, Meta(ge=1, le=LIMIT_MAX)] = 1_000
     wait_ms: Annotated[int, Meta(ge=0, le=WAIT_MS_MAX)] = 0  # The longest wait for a change, if there is none yet.
-    allow_gaps: bool = False  # Go on without the rows that were pruned, or that no running node has.
+    # Go on without the rows that were pruned, that no running node has, or that you may no longer see.
+    allow_gaps: bool = False

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from api.schemas.admin import CreateUser
+from api.schemas.admin import UserFields
 from api.schemas.contests import AddEntrant
-from api.schemas.trading import Body, Id, NewPassword, Text, Units
+from api.schemas.trading import Body, Code, Id, NewPassword, Text, Units
 from qaexchange.bodies.admin.imports import ROWS_MAX
 
 _ROWS = Meta(min_length=1, max_length=ROWS_MAX)
@@ -28,7 +28,7 @@ class CheckImport(Body, frozen=True, kw_only=True):
     rows: Annotated[list[RowToCheck], _ROWS]  # The rows to check. Each is checked on its own.
 
 
-class UserToImport(CreateUser, frozen=True, kw_only=True):
+class UserToImport(UserFields, frozen=True, kw_only=True):
     """A user to create."""
 
     password: NewPassword  # The first password, of 8 to 72 bytes.
@@ -37,6 +37,9 @@ class UserToImport(CreateUser, frozen=True, kw_only=True):
 
 class ImportUsers(Body, frozen=True, kw_only=True):
     rows: Annotated[list[UserToImport], _ROWS]  # The users, who are created in this order.
+    # Your own password. It is needed for the role Admin, unless you logged in within the last ten minutes.
+    own_password: str = ""
+    code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 
 
 class AccountToImport(Body, frozen=True, kw_only=True):

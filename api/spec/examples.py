@@ -30,6 +30,7 @@ EXAMPLES: Final[dict[str, dict[str, Any]]] = {
     "CheckImport": {"rows": [{"username": "wei", "account_name": "main"}]},
     "ImportUsers": {"rows": [{"username": "wei", "password": "correct horse", "request_id": _DIGEST[:32]}]},
     "ImportAccounts": {"rows": [{"user_id": "U00000002", "account_name": "main", "first_deposit": 1_000_000}]},
+    "OwnPassword": {"own_password": "correct horse"},
     "SetRoles": {"roles": ["Trader", "Analyst"]},
     "Reason": {"reason": "review of 23 November"},
     "ResetPassword": {"new_password": "battery staple"},

@@ -118,6 +118,8 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("POST", "/admin/users/<user_id>/roles"): (outcomes.RolesChanged,),
     ("POST", "/admin/users/<user_id>/freeze"): (outcomes.UserStatus,),
     ("POST", "/admin/users/<user_id>/unfreeze"): (outcomes.UserStatus,),
+    ("POST", "/admin/users/<user_id>/issued-keys/take-over"): (logins.IssuedKeys,),
+    ("DELETE", "/admin/users/<user_id>/issued-keys"): (logins.IssuedKeys,),
     ("POST", "/admin/users/<user_id>/reset-password"): (outcomes.TokensRevoked,),
     ("POST", "/admin/fix-sessions"): (FixSessionControlled,),
     ("GET", "/admin/users/<user_id>/sessions"): (logins.Sessions,),

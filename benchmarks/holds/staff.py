@@ -153,13 +153,20 @@ def manage_users(driver: Driver) -> None:
     send("DELETE /admin/users/<user_id>/sessions/<session_id>")
     driver.log_in("grace")
     set_up_second_factor(driver, "grace")
-    for action in ("end-second-factor", "roles", "freeze", "unfreeze", "lift-delays"):
+    send("POST /admin/users/<user_id>/end-second-factor", own_password=None)
+    for action in ("roles", "freeze", "unfreeze", "lift-delays"):
         send(f"POST /admin/users/<user_id>/{action}")
     send("POST /admin/users/<user_id>/reset-password", new_password=PASSWORD)
     driver.ids["user_id"] = send("POST /admin/users", username="customer", password=None, roles=["Trader"])["user_id"]
     driver.tokens["back end"] = send("POST /api/auth/keys", by="admin", scopes=["manage"])["key"]
     driver.ids["key_id"] = send("POST /admin/users/<user_id>/keys", by="back end")["key_id"]
     send("DELETE /admin/users/<user_id>/keys/<key_id>")
+    send("POST /admin/users/<user_id>/keys", by="back end")
+    customer_id = driver.ids["user_id"]
+    driver.ids["user_id"] = send("GET /api/auth/me")["user_id"]
+    send("POST /admin/users/<user_id>/issued-keys/take-over", own_password=None)
+    send("DELETE /admin/users/<user_id>/issued-keys")
+    driver.ids["user_id"] = customer_id
     send("POST /admin/users/<user_id>/stop")
     send("DELETE /admin/users/<user_id>")
 

@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from api.render import objects as render
+from api.render.issued_keys import to_be_suspended
 from consensus.log import entry
 from node.backup.rebuild import Step, replay
 from node.backup.sources import Source
@@ -26,6 +27,7 @@ from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine
 from node.exchange.queries import account_figures
 from node.exchange.rejects import BY_CODE
+from qaexchange.bodies.logins import SuspendedKey
 
 NO_ORDER_ID: Final = 2**62  # an id that no order has
 SHOWN_MAX: Final = 1_000  # differences listed per kind; the rest are only counted
@@ -70,10 +72,12 @@ class Rehearsal(msgspec.Struct):
     orders_differ: int = 0  # orders that ended differently, or exist in only one machine
     accounts_differ: int = 0
     accounts: list[AccountDifference] = []
+    suspended_keys: int = 0  # the customers' keys that the switch will suspend
+    first_suspended_keys: list[SuspendedKey] = []
 
     @property
     def same(self) -> bool:
-        return not (self.requests_differ or self.orders_differ or self.accounts_differ)
+        return not (self.requests_differ or self.orders_differ or self.accounts_differ or self.suspended_keys)
 
 
 class _IdMap:
@@ -123,6 +127,8 @@ def rehearse(source: Source) -> Rehearsal:
             second.account_count = max(second.account_count, machine.account_count)
     found.level = machine.rules.level
     found.corrects = [text for rules in second.levels[found.level :] for text in rules.corrects]
+    suspended = to_be_suspended(machine, machine.rules, NEWEST)
+    found.suspended_keys, found.first_suspended_keys = len(suspended), suspended[:SHOWN_MAX]
     _compare_orders(machine, second, numbers, found)
     _compare_accounts(machine, second, found)
     return found

@@ -18,7 +18,7 @@ from node.exchange.events import Event, RolesChanged, UserStatusChanged
 from node.exchange.execution.risk import lacks_trading_role
 from node.exchange.funds import debtor_orders, restrictions
 from node.exchange.funds.ledger import Account
-from node.exchange.identity import restored_freezes
+from node.exchange.identity import issued_keys, restored_freezes
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.machine import Machine
 from node.exchange.types import FreezeKind, Role, UserStatus
@@ -83,6 +83,8 @@ class Revocations:
             user.roles = roles or int(Role.READ_ONLY)  # every user needs a role
             if (after := ", ".join(role_names(user.roles))) != before:
                 self._note(user, f"has the roles {after} in place of {before}")
+        if self._restored.rules.suspends_issued_keys:
+            issued_keys.adopt(self._restored)
         affected = []
         for user_id, losses in sorted(self._losses.items()):
             user = self._restored.users[user_id]
@@ -144,6 +146,9 @@ class Revocations:
             if later_key is None or later_key.digest != key.digest:
                 del user.keys[key.key_id]
                 self._note(user, f"loses the API key {key.name!r}")
+            elif later_key.suspension & ~key.suspension and self._restored.rules.suspends_issued_keys:
+                key.suspension |= later_key.suspension
+                self._note(user, f"has the API key {key.name!r} suspended")
 
     def _limit_login(self, user: User, later: User) -> None:
         has_other_factor = _secret_of(user) != _secret_of(later)

@@ -13,6 +13,7 @@ from rich.text import Text
 from node.host.terminal.screen import console, print_json, say
 from node.host.terminal.tables import Columns, Sheet
 from qaexchange import ClientError, Receipt
+from qaexchange.bodies.logins import AccessReceipt
 from qaexchange.codec import encode
 from qaexchange.models import Page, QueryResult
 
@@ -40,7 +41,7 @@ def show(answer: Any, columns: Sequence[str] = (), *, as_json: bool = False) -> 
     elif isinstance(answer, str):
         say(answer)
     elif isinstance(answer, Receipt):
-        more = "" if type(answer) is Receipt else f": {answer}"
+        more = "" if type(answer) in (Receipt, AccessReceipt) else f": {answer}"
         say(f"done, at log index {answer.log_index}{more}")
     elif isinstance(answer, QueryResult):
         _show_rows(answer)

@@ -880,6 +880,23 @@ class EndKeyAndIssued(Command, frozen=True, tag=161):
     origin: str = ""
 
 
+class TakeOverKeys(Command, frozen=True, tag=163):
+    """Make the administrator `by` the issuer of all keys that a user has issued, and resume them. From level 16 on."""
+
+    user_id: str
+    by: str
+    generation: int
+    origin: str = ""
+
+
+class EndIssuedKeys(Command, frozen=True, tag=164):
+    """Revoke all keys that a user has issued to customers. From level 16 on."""
+
+    user_id: str
+    by: str = ""
+    origin: str = ""
+
+
 class StopUser(Command, frozen=True, tag=162):
     """Freeze a user, block closing orders too, and cancel all of the user's orders and conditional orders."""
 
@@ -1495,6 +1512,8 @@ AnyCommand = (
     | EndKey
     | IssueKey
     | EndKeyAndIssued
+    | TakeOverKeys
+    | EndIssuedKeys
     | StopUser
     | SetFactor
     | EndFactor

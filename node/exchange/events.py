@@ -665,6 +665,25 @@ class KeyEnded(Event, frozen=True, tag=57):
     key_id: str
 
 
+class KeySuspended(Event, frozen=True, tag=163):
+    """An issued key is suspended, or stays so, after a change of its issuer. Its WebSockets are closed."""
+
+    user_id: str
+    key_id: str
+
+
+class KeysTakenOver(Event, frozen=True, tag=164):
+    user_id: str  # their former issuer
+    count: int
+
+
+class IssuedKeysEnded(Event, frozen=True, tag=165):
+    """The keys that a user had issued were revoked. A KeyEnded event follows for each."""
+
+    user_id: str
+    count: int
+
+
 class FactorSet(Event, frozen=True, tag=58):
     """A user set up two-factor authentication. A TokensRevoked event follows."""
 
@@ -1064,6 +1083,9 @@ AnyEvent = (
     | LoginEnded
     | KeyCreated
     | KeyEnded
+    | KeySuspended
+    | KeysTakenOver
+    | IssuedKeysEnded
     | FactorSet
     | FactorEnded
     | CodeUsed

@@ -22,6 +22,7 @@ from node.exchange.events import (
     Event,
     FixSessionOpened,
     KeyEnded,
+    KeySuspended,
     LoginEnded,
     RolesChanged,
     TokensRevoked,
@@ -64,7 +65,7 @@ class Socket(Protocol):
 
 
 # Events that revoke a user's tokens: all of them, or those of one login or API key.
-REVOKING: Final = frozenset((TokensRevoked, RolesChanged, UserStatusChanged, LoginEnded, KeyEnded))
+REVOKING: Final = frozenset((TokensRevoked, RolesChanged, UserStatusChanged, LoginEnded, KeyEnded, KeySuspended))
 
 
 class Hub:

@@ -221,8 +221,8 @@ async def add_entrant(call: Call) -> Result:
     return Result(views.entrant_body(entered(found, user.user_id)), done.receipt)
 
 
-def new_user(body: schemas.AddEntrant) -> admin_schemas.CreateUser:
-    return admin_schemas.CreateUser(
+def new_user(body: schemas.AddEntrant) -> admin_schemas.UserFields:
+    return admin_schemas.UserFields(
         username=body.username,
         password=body.password,
         roles=["Trader"],

@@ -14,7 +14,7 @@ from api.rest.identity.auth import Registration
 from api.rest.route import Call, Result, Route, write
 from api.rest.trading.contests import named
 from api.schemas import imports as schemas
-from api.schemas.admin import CreateUser
+from api.schemas.admin import UserFields
 from node.exchange.admin.contests import Contest
 from node.exchange.commands import Command
 
@@ -23,7 +23,7 @@ class _Person(NamedTuple):
     """The user of one row, who exists or is about to be created."""
 
     user_id: str  # empty for a new user
-    registration: Registration[CreateUser] | None
+    registration: Registration[UserFields] | None
 
 
 class _Batch:

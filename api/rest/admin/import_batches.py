@@ -18,7 +18,7 @@ from api.errors import ApiError
 from api.identity.names import NewNames
 from api.rest.identity import auth
 from api.rest.route import Call, Result
-from api.schemas.admin import CreateUser
+from api.schemas.admin import UserFields
 from node.exchange.commands import Command
 
 Outcome = Result | Exception | None  # None: the row needed no command
@@ -68,14 +68,14 @@ def count_done(*steps: Sequence[Outcome]) -> int:
     return len(steps[0])
 
 
-async def prepare_user(call: Call, names: NewNames, body: CreateUser) -> auth.Registration[CreateUser] | None:
+async def prepare_user(call: Call, names: NewNames, body: UserFields) -> auth.Registration[UserFields] | None:
     """Check a new user and hash the password, or return None if the name looks like an earlier row's."""
     if not names.add(body.username):
         return None
     return await auth.prepare_registration(call, body)
 
 
-async def create_users(call: Call, registrations: Sequence[auth.Registration[CreateUser] | None]) -> list[Outcome]:
+async def create_users(call: Call, registrations: Sequence[auth.Registration[UserFields] | None]) -> list[Outcome]:
     """Create the rows' users together. The list ends before a row whose name was taken during the hashing."""
     build = partial(admin_commands.create_user, call.principal)
     commands: list[Command | None] = []

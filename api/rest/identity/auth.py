@@ -63,7 +63,7 @@ def _is_from_node(call: Call) -> bool:
     return True
 
 
-type NewUser = trading_schemas.Register | admin_schemas.CreateUser
+type NewUser = trading_schemas.Register | admin_schemas.UserFields
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,21 +6,21 @@ from typing import Final
 
 from api.audit.origin import split_origin
 from api.commands.trading import check_rules
-from api.errors import PERMISSION_DENIED, ApiError, Refused
+from api.errors import ApiError, Refused
 from api.identity import api_keys, password_reset
 from api.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE, P, any_of, role_names
 from api.rest.identity import key_terms
-from api.rest.identity.second_factor import reauthenticate
+from api.rest.identity.recent_login import needs_password, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import CreateKey, EndKey, EndKeyAndIssued, EndLogin
 from node.exchange.identity.customers import check_customer
+from node.exchange.identity.issued_keys import issued_by
 from node.exchange.identity.users import User
 from qaexchange.bodies.credentials import key_id_in
 from qaexchange.bodies.logins import Key, Keys, Session, Sessions
 
-RECENT_LOGIN_S: Final = 10 * 60
 ADMINISTER: Final = any_of(P.FREEZE_USER)
 ADMINISTER_KEYS: Final = any_of(P.FREEZE_USER, P.MANAGE_CUSTOMERS)
 
@@ -33,10 +33,12 @@ def _owner(call: Call) -> User:
 
 async def sessions(call: Call) -> Result:
     """List up to 100 of your login sessions, newest first. They end when revoked, too old, or idle for too long."""
-    principal = call.principal
+    return Result(Sessions(sessions_of(call, _owner(call), call.principal.claims.grant.login_id)))
+
+
+def sessions_of(call: Call, owner: User, current: str = "") -> list[Session]:
+    """Return a user's active sessions, newest first. `current` is the id of the caller's session."""
     oldest_ns = call.context.replica.time_ns() - call.context.settings.login_days * key_terms.DAY_NS
-    current = principal.claims.grant.login_id
-    owner = _owner(call)
     active = []
     for login in reversed(owner.logins.values()):
         address, key_id = split_origin(login.origin)
@@ -46,7 +48,7 @@ async def sessions(call: Call) -> Result:
         active.append(
             Session(login.login_id, login.began_ns, address, login.client, is_current, login.new_place, key_id or None)
         )
-    return Result(Sessions(active))
+    return active
 
 
 async def end_session(call: Call) -> Result:
@@ -60,12 +62,6 @@ async def end_session(call: Call) -> Result:
     if (login is None or login.ended_ns) and not is_current:
         raise Refused(rejects.LOGIN_NOT_FOUND, f"session_id {session_id!r}", zh=session_id)
     return await call.submit(EndLogin(owner.user_id, session_id, principal.user_id))
-
-
-def _needs_password(call: Call) -> bool:
-    """Return True if the caller must send the password to create an API key. A refresh does not count as a login."""
-    login_age_s = call.services.tokens.now_s() - call.principal.claims.grant.since_s
-    return call.context.settings.password_for_keys or login_age_s > RECENT_LOGIN_S
 
 
 async def keys(call: Call) -> Result:
@@ -82,10 +78,13 @@ async def keys(call: Call) -> Result:
             role_names(key.roles or owner.roles),
             key.issued_by or None,
             key.issuer_key_id or None,
+            bool(key.suspension),
         )
         for key in owner.keys.values()
     ]
-    return Result(Keys(key_bodies, _needs_password(call)))
+    issued = issued_by(call.context.machine, owner)
+    suspended = sum(1 for _, key in issued if key.suspension)
+    return Result(Keys(key_bodies, needs_password(call), len(issued), suspended))
 
 
 async def create_key(call: Call) -> Result:
@@ -101,16 +100,7 @@ async def create_key(call: Call) -> Result:
     key_terms.check_addresses(body.addresses)
     if "manage" in body.scopes:
         key_terms.check_level(call, "the scope `manage`")
-    if body.password:
-        await reauthenticate(call, body.password, body.code)
-    elif _needs_password(call):  # not 401: the token is valid, and clients would log in again
-        detail = "creating an API key requires `password`, and `code` if you use two-factor authentication"
-        raise ApiError(
-            PERMISSION_DENIED,
-            detail,
-            details={"needs": "password"},
-            zh="创建密钥需要输入密码；已启用双重验证的还需输入验证码",
-        )
+    await require_recent_login(call, "creating an API key", body.password, body.code, field="password")
     expires_ns = key_terms.expiry_ns(call, body.days, body.expires_ns)
     scopes = key_terms.scope_mask(body.scopes)
     made = api_keys.make(principal.user_id, call.context.security.random_bytes)

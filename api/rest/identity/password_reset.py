@@ -9,7 +9,7 @@ from api.identity import email_addresses, password_reset
 from api.identity.common_passwords import refuse_common
 from api.identity.hash_queue import authenticated_requester
 from api.identity.permissions import PUBLIC, SELF_SERVICE
-from api.rest.identity.second_factor import reauthenticate
+from api.rest.identity.recent_login import reauthenticate
 from api.rest.route import Call, Result, Route, write
 from api.schemas import admin as schemas
 from node.exchange import rejects

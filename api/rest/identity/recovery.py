@@ -11,18 +11,20 @@ from api.identity.permissions import Allow, P, permissions_of
 from api.identity.tokens import NO_GRANT
 from api.render import objects as render
 from api.rest.identity.auth import token_of
+from api.rest.identity.logins import sessions_of
 from api.rest.route import Call, Result, Route, write
 from api.schemas import admin as admin_schemas
 from node.exchange import rejects
-from node.exchange.commands import Command, EndFactor, LiftDelays, RecordAccess, RecordLogin, SetPassword
+from node.exchange.commands import Command, EndFactor, EndKey, LiftDelays, RecordAccess, RecordLogin, SetPassword
 from node.exchange.identity.users import User
-from node.exchange.types import UserStatus
+from node.exchange.types import Role, UserStatus
 
 
 async def recover(call: Call) -> Result:
     """Set a new password for an administrator and log them in.
 
-    Their existing tokens are revoked and any login delay is lifted. The audit trail records the requesting node and
+    Their sessions and API keys are revoked, the keys that they issued are suspended, and any login delay is lifted. The
+    response names what was revoked, and the other administrators. The audit trail records the requesting node and
     address.
     """
     body: admin_schemas.RecoverPassword = call.body
@@ -43,12 +45,32 @@ async def recover(call: Call) -> Result:
     if body.end_second_factor and user.factor is not None:
         commands.append(EndFactor(user.user_id, "", 0))
     generation = user.generation + sum(isinstance(command, SetPassword | EndFactor) for command in commands)
+    sessions, keys = sessions_of(call, user), dict(user.keys)
     results = await call.submit_all(commands)
     for result in results:
         if isinstance(result, Exception):
             raise result
-    token = token_of(call, user, NO_GRANT, generation)
-    return Result({**token, **render.user_body(user)}, results[1].receipt)  # type: ignore[union-attr]
+    reset = results[1]
+    assert isinstance(reset, Result)
+    keys |= user.keys
+    if user.keys:  # below rules level 16, the reset itself keeps them
+        await call.submit_all([EndKey(user.user_id, key_id) for key_id in user.keys])
+    others = [other for other in _administrators(call) if other is not user]
+    data = {
+        **token_of(call, user, NO_GRANT, generation),
+        **render.user_body(user),
+        "revoked_sessions": sessions,
+        "revoked_keys": [key.name for key in keys.values()],
+        "suspended_keys": reset.data.get("suspended_keys", 0),
+        "created_administrators": [other.username for other in others if other.made_admin_by == user.user_id],
+        "other_administrators": [other.username for other in others if other.made_admin_by != user.user_id],
+    }
+    return Result(data, reset.receipt)
+
+
+def _administrators(call: Call) -> list[User]:
+    users = call.context.machine.users.values()
+    return [user for user in users if user.roles & Role.ADMIN and user.status != UserStatus.DELETED]
 
 
 def _check_administrator(user: User) -> None:

@@ -6,16 +6,15 @@ from typing import Final
 
 import segno
 
-from api.errors import Forbidden, Refused, Unauthenticated
+from api.errors import Forbidden, Refused
 from api.identity import second_factor
-from api.identity.logins import check_password
 from api.identity.permissions import SELF_SERVICE, P, any_of
 from api.rest.identity.auth import second_factor_status, token_of
+from api.rest.identity.recent_login import STAFF, reauthenticate, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import EndFactor, SetFactor
-from node.exchange.identity.users import User
 from qaexchange.bodies.logins import NewFactor, RecoveryCodes, SecondFactor
 
 
@@ -83,23 +82,19 @@ async def end(call: Call) -> Result:
 
 
 async def disable_for_user(call: Call) -> Result:
-    """Turn off two-factor authentication for a user who has lost their authenticator app and recovery codes."""
+    """Turn off two-factor authentication for a user who has lost their authenticator app and recovery codes.
+
+    If the user has the role Admin, RiskManager, Settlement or Analyst, send `own_password` unless you logged in within
+    the last ten minutes.
+    """
+    body: schemas.OwnPassword = call.body
     user = call.context.machine.users.get(call.path["user_id"])
     if user is None:
         raise Refused(rejects.USER_NOT_FOUND, f"user_id {call.path['user_id']!r}", zh=call.path["user_id"])
+    if user.roles & STAFF:
+        await require_recent_login(call, "turning off the second factor of staff", body.own_password, body.code)
     caller = call.principal.user
     return await call.submit(EndFactor(user.user_id, caller.user_id, caller.generation))
-
-
-async def reauthenticate(call: Call, password: str, code: str) -> User:
-    """Check the caller's password, and their two-factor code if they use one, and return the user."""
-    principal = call.principal
-    principal.reject_api_key()
-    user, generation = principal.user, principal.user.generation
-    await check_password(call.services, user, password, call.origin, code=code, requester=user)
-    if user.generation != generation or not principal.is_valid:
-        raise Unauthenticated("the password or the session changed during this request")
-    return user
 
 
 ROUTES: Final[tuple[Route, ...]] = (
@@ -107,5 +102,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     write("POST", "/api/auth/second-factor", SELF_SERVICE, begin, schemas.ProveOneself),
     write("POST", "/api/auth/second-factor/confirm", SELF_SERVICE, confirm, schemas.ConfirmFactor),
     write("POST", "/api/auth/second-factor/end", SELF_SERVICE, end, schemas.ProveOneself),
-    write("POST", "/admin/users/<user_id>/end-second-factor", any_of(P.CREATE_USER), disable_for_user),
+    write(
+        "POST", "/admin/users/<user_id>/end-second-factor", any_of(P.CREATE_USER), disable_for_user, schemas.OwnPassword
+    ),
 )

@@ -11,10 +11,12 @@ from api.identity.normalization import canonical_name
 from node.cli.admin import user_import
 from node.cli.cluster import RequestFailed
 from node.cli.credentials import ask_password
+from node.cli.recent_login import OwnPassword
 from node.cli.subcommands import Limit, Reason, group, pages, subcommand
 from node.cli.trading.key import Addresses, Days, KeyArgument, KeyName, RevokeIssued, Scopes
+from node.host.terminal.screen import say
 from qaexchange import SyncClient
-from qaexchange.admin import Role, Scope
+from qaexchange.admin import AccessReceipt, Role, Scope
 
 app = group("Manage users: register, import, set roles, freeze, reset passwords.")
 
@@ -48,6 +50,25 @@ def _id(client: SyncClient, user: str) -> str:
     return found.get(user) or (found.popitem()[1] if len(found) == 1 else user)
 
 
+def _warn_of_suspended(user: str, count: int) -> None:
+    if count:
+        say(suspended_keys_advice(user, count), err=True)
+
+
+def _reported(user: str, receipt: AccessReceipt | None) -> AccessReceipt | None:
+    """Return the receipt of a change of a user's access, after a warning about the keys that it has suspended."""
+    if receipt is not None:
+        _warn_of_suspended(user, receipt.suspended_keys)
+    return receipt
+
+
+def suspended_keys_advice(issuer: str, count: int) -> str:
+    return (
+        f"Suspended keys that {issuer} has issued to customers: {count}. Resume them with `qaexchange user "
+        f"take-over-keys {issuer}`, or revoke them with `qaexchange user revoke-issued-keys {issuer}`."
+    )
+
+
 @subcommand(app, known=False)
 def register(client: SyncClient, name: NewName) -> Any:
     """Register a new user with the Trader role."""
@@ -66,7 +87,7 @@ def create(
 ) -> Any:
     """Create a user with the given roles (administrators only)."""
     first_password = None if no_password else ask_password("password", new=True)
-    return client.create_user(name, first_password, cast(list[Role], roles))
+    return OwnPassword(client).send(client.create_user, name, first_password, cast(list[Role], roles))
 
 
 @subcommand(app)
@@ -109,25 +130,27 @@ def show(client: SyncClient, user: UserArgument) -> Any:
 @subcommand(app)
 def roles(client: SyncClient, user: UserArgument, roles: RolesArgument) -> Any:
     """Replace a user's roles. The user must log in again."""
-    return client.set_roles(_id(client, user), cast(list[Role], roles))
+    return _reported(user, OwnPassword(client).send(client.set_roles, _id(client, user), roles))
 
 
 @subcommand(app)
 def freeze(client: SyncClient, user: UserArgument, reason: Reason = "") -> Any:
     """Freeze a user: revoke all sessions and block logins."""
-    return client.freeze_user(_id(client, user), reason=reason)
+    return _reported(user, client.freeze_user(_id(client, user), reason=reason))
 
 
 @subcommand(app)
 def stop(client: SyncClient, user: UserArgument, reason: Reason = "") -> Any:
     """Freeze a user, block closing orders too, and cancel all orders and conditional orders."""
-    return client.stop_user(_id(client, user), reason=reason)
+    stopped = client.stop_user(_id(client, user), reason=reason)
+    _warn_of_suspended(user, stopped.suspended_keys)
+    return stopped
 
 
 @subcommand(app)
 def unfreeze(client: SyncClient, user: UserArgument, reason: Reason = "") -> Any:
     """Unfreeze a frozen or stopped user."""
-    return client.unfreeze_user(_id(client, user), reason=reason)
+    return _reported(user, client.unfreeze_user(_id(client, user), reason=reason))
 
 
 @subcommand(app)
@@ -139,10 +162,11 @@ def unlock(client: SyncClient, user: UserArgument) -> Any:
 @subcommand(app)
 def reset_password(client: SyncClient, user: UserArgument) -> Any:
     """Set a new password for a user (administrators only)."""
-    return client.reset_password(_id(client, user), ask_password("new password", new=True))
+    user_id, new_password = _id(client, user), ask_password("new password", new=True)
+    return _reported(user, OwnPassword(client).send(client.reset_password, user_id, new_password))
 
 
-@subcommand(app, "key_id name scopes addresses? expires_at_ns created_at_ns??")
+@subcommand(app, "key_id name scopes suspended? addresses? expires_at_ns created_at_ns??")
 def keys(client: SyncClient, user: UserArgument) -> Any:
     """List a user's API keys, without their secrets."""
     return client.user_keys(_id(client, user))
@@ -171,6 +195,18 @@ def revoke_key(client: SyncClient, user: UserArgument, key: KeyArgument, revoke_
     return client.revoke_user_key(_id(client, user), key, revoke_issued=revoke_issued or None)
 
 
+@subcommand(app)
+def take_over_keys(client: SyncClient, user: UserArgument) -> Any:
+    """Take over all keys that an administrator has issued to customers. Suspended keys work again."""
+    return OwnPassword(client).send(client.take_over_keys, _id(client, user))
+
+
+@subcommand(app)
+def revoke_issued_keys(client: SyncClient, user: UserArgument) -> Any:
+    """Revoke all keys that an administrator has issued to customers."""
+    return client.revoke_issued_keys(_id(client, user))
+
+
 @subcommand(app, "session_id began_at_ns address client new_address key_id")
 def sessions(client: SyncClient, user: UserArgument) -> Any:
     """List a user's login sessions, newest first."""
@@ -190,13 +226,13 @@ def revoke_session(
 @subcommand(app)
 def disable_second_factor(client: SyncClient, user: UserArgument) -> Any:
     """Disable two-factor authentication for a user who lost the authenticator app and the recovery codes."""
-    return client.disable_user_second_factor(_id(client, user))
+    return OwnPassword(client).send(client.disable_user_second_factor, _id(client, user))
 
 
 @subcommand(app)
 def delete(client: SyncClient, user: UserArgument) -> Any:
     """Permanently delete a user and the user's accounts, which must be empty."""
-    return client.delete_user(_id(client, user))
+    return _reported(user, client.delete_user(_id(client, user)))
 
 
 IMPORTED: Final = "line username real_name! user_id account_name account_id money new"

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import csv
 import io
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Final
 
@@ -17,12 +18,13 @@ from node.cli.admin.import_existing import ExistingUser, find_existing_users
 from node.cli.admin.import_rows import ImportUser, read_users
 from node.cli.cluster import RequestFailed
 from node.cli.output import Rows
+from node.cli.recent_login import OwnPassword
 from node.cli.spreadsheet import as_text, encoding_note
 from node.host.runtime import entropy
 from node.host.security import private_files
 from node.host.terminal.screen import say
 from qaexchange import SyncClient
-from qaexchange.bodies.admin.imports import ROWS_MAX, AccountToImport, UserToImport
+from qaexchange.bodies.admin.imports import ROWS_MAX, AccountToImport, ImportedUser, UserToImport
 
 PERMISSIONS: Final = frozenset(("CreateUser", "OpenAccount", "DepositWithdraw"))
 PROGRESS_EVERY: Final = 2 * ROWS_MAX  # users
@@ -87,9 +89,10 @@ def import_(
         path = _write(passwords or table.with_name(f"{table.stem}.passwords.csv"), first, named=passwords is not None)
         say(f"Initial passwords are in {path}, {private_files.READERS}.", err=True)
     report = {user.username: list(_rows(user, known.get(user.username))) for user in wanted}
+    import_users = partial(OwnPassword(client).send, client.import_users)
     for start in range(0, len(wanted), ROWS_MAX):
         users = wanted[start : start + ROWS_MAX]
-        _create_users(client, [user for user in users if user.username not in known], first, secret, report)
+        _create_users(import_users, [user for user in users if user.username not in known], first, secret, report)
         _open_accounts(client, [row for user in users for row in report[user.username]])
         count = start + len(users)
         if count % PROGRESS_EVERY == 0 and count < len(wanted):
@@ -133,7 +136,7 @@ def _rows(one: ImportUser, known: ExistingUser | None) -> Iterator[Imported]:
 
 
 def _create_users(
-    client: SyncClient,
+    import_users: Callable[..., list[ImportedUser]],
     users: list[ImportUser],
     passwords: dict[str, str],
     secret: bytes,
@@ -152,7 +155,7 @@ def _create_users(
         )
         for user in users
     ]
-    results = requests.send_rows(client.import_users, new_users, [user.line for user in users])
+    results = requests.send_rows(import_users, new_users, [user.line for user in users])
     for user, result in zip(users, results, strict=True):
         for row in report[user.username]:
             row.user_id = result.user_id

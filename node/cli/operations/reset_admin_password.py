@@ -12,18 +12,20 @@ from api.identity import node_tokens
 from api.identity.node_keys import NodeKeys
 from api.identity.tokens import TokenKeys
 from node.cli import cluster, credentials
+from node.cli.admin.user import suspended_keys_advice
 from node.cli.cluster import RequestFailed
+from node.cli.output import format_value
 from node.host.config.loader import ClusterConfig, load_config
 from node.host.errors import SecretsError
 from node.host.security import disk_identity, secrets, token_key
 from node.host.status.cluster_status import explain
 from qaexchange import Unauthenticated
-from qaexchange.models import Login
+from qaexchange.bodies.outcomes import Recovered
 from qaexchange.operation import write
 
 
 @write("POST", "/admin/password-recovery", share=0.5)
-def _recover(self: object, username: str, new_password: str, end_second_factor: bool) -> Login:  # type: ignore[empty-body]
+def _recover(self: object, username: str, new_password: str, end_second_factor: bool) -> Recovered:  # type: ignore[empty-body]
     """Send the leader a password reset that is signed with a node's keys (`api.rest.identity.recovery`)."""
 
 
@@ -47,8 +49,30 @@ def run(path: Path | None, name: str, *, end_second_factor: bool = False) -> Non
                 f"{error.message}; check that {config.jwt_keys_path} belongs to the running cluster"
             ) from error
     kept = credentials.save_login(config, login.username, login.token)
-    typer.echo(f"{login.username} has a new password, and all of that user's earlier sessions are revoked.")
+    typer.echo(f"{login.username} has a new password, and that user's earlier sessions and API keys are revoked.")
+    for line in _details(login):
+        typer.echo(line)
     typer.echo(f"You are logged in; the login is saved in {kept}.")
+
+
+def _details(recovered: Recovered) -> list[str]:
+    """Return the lines that name what was revoked, and the access that an intruder may still have."""
+    lines = [
+        f"Revoked the session from {session.address} ({session.client}), "
+        f"begun {format_value('began_at_ns', session.began_at_ns)}."
+        for session in recovered.revoked_sessions
+    ]
+    lines += [f"Revoked the API key {name!r}." for name in recovered.revoked_keys]
+    if recovered.suspended_keys:
+        lines.append(suspended_keys_advice(recovered.username, recovered.suspended_keys))
+    if recovered.created_administrators:
+        names = ", ".join(recovered.created_administrators)
+        lines.append(f"{recovered.username} made these administrators, who keep their access: {names}.")
+    if recovered.other_administrators:
+        lines.append(f"The other administrators are: {', '.join(recovered.other_administrators)}.")
+    if recovered.created_administrators or recovered.other_administrators:
+        lines.append("If you do not know one of them, run `qaexchange user freeze NAME`.")
+    return lines
 
 
 def _keys(config: ClusterConfig) -> secrets.SigningKeys:

@@ -18,6 +18,7 @@ from node.exchange.levels.rules import LEVELS
 from node.host.config.loader import load_config
 from node.host.status.cluster_status import Overview, explain, releases
 from node.host.terminal.screen import print_json
+from qaexchange.bodies.logins import SuspendedKey
 
 LINES_MAX: Final = 20  # per kind of difference in text output; JSON has more
 
@@ -48,6 +49,21 @@ def run(path: Path | None, user: str | None, *, as_json: bool) -> None:
     for rules in LEVELS[data["raised_from"] : data["level"]]:
         for text in rules.corrects:
             typer.echo(f"  {rules.level}: {text}")
+    keys = msgspec.convert(data.get("first_suspended_keys", []), list[SuspendedKey])
+    for line in _suspension_lines("has suspended", data.get("suspended_keys", 0), keys):
+        typer.echo(line)
+
+
+def _suspension_lines(verb: str, count: int, keys: list[SuspendedKey]) -> list[str]:
+    if not count:
+        return []
+    return [
+        f"The switch {verb} these keys of customers, because their issuer is no longer an active administrator:",
+        *(f"  {key.name!r} of {key.username}, issued by {key.issued_by}" for key in keys[:LINES_MAX]),
+        *_rest(count, "keys"),
+        "After the switch, resume them with `qaexchange user take-over-keys ISSUER`, or revoke them with "
+        "`qaexchange user revoke-issued-keys ISSUER`.",
+    ]
 
 
 def rehearse(path: Path, *, as_json: bool) -> int:
@@ -73,6 +89,7 @@ def rehearsal_lines(found: Rehearsal) -> list[str]:
     lines += [f"  {text}" for text in found.corrects]
     if found.same:
         return [*lines, "None of the stored results would differ."]
+    lines += _suspension_lines("will suspend", found.suspended_keys, found.first_suspended_keys)
     lines.append(
         f"{found.requests_differ} requests, {found.orders_differ} orders and {found.accounts_differ} accounts differ."
     )

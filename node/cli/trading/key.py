@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Annotated, Any, Final, cast, get_args
 
 import typer
 
-from node.cli.credentials import ask_code, ask_password
+from node.cli.recent_login import OwnPassword
 from node.cli.subcommands import group, subcommand
-from qaexchange import Forbidden, SyncClient
+from qaexchange import SyncClient
 from qaexchange.admin import Scope
 
 SCOPES: Final = ", ".join(get_args(Scope))
@@ -37,17 +36,12 @@ app = group("Manage your API keys: create, list, revoke.")
 def create(client: SyncClient, name: KeyName, may: Scopes = None, days: Days = 0, address: Addresses = None) -> Any:
     """Create an API key for a program to use instead of your password. The key is shown only once."""
     scopes = cast(list[Scope], may or ["read", "trade"])
-    make = partial(client.create_key, name, scopes=scopes, days=days, addresses=address or ())
-    try:
-        return make()
-    except Forbidden as error:
-        if error.details.get("needs") != "password":
-            raise
-    password = ask_password("password")
-    return make(password=password, code=ask_code() if client.second_factor().state == "set" else None)
+    return OwnPassword(client, "password").send(
+        client.create_key, name, scopes=scopes, days=days, addresses=address or ()
+    )
 
 
-@subcommand(app, "key_id name scopes addresses? expires_at_ns created_at_ns??")
+@subcommand(app, "key_id name scopes suspended? addresses? expires_at_ns created_at_ns??")
 def list_(client: SyncClient) -> Any:
     """List your API keys, without their secrets."""
     return client.keys()

@@ -34,6 +34,8 @@ SCOPE_TRADE: Final = 0x2
 SCOPE_WITHDRAW: Final = 0x4
 SCOPE_MANAGE: Final = 0x8  # from rules level 15
 SCOPES_MASK: Final = 0x7  # the scopes of every rules level
+ISSUER_INACTIVE: Final = 0x1  # a key's issuer is not an active administrator now
+ISSUER_RESET: Final = 0x2  # the password of a key's issuer was reset, and nobody has taken the key over since
 
 
 class LoginSource:
@@ -160,6 +162,7 @@ class ApiKey:
         "name",
         "roles",
         "scopes",
+        "suspension",
     )
 
     def __init__(self, key_id: str, name: str, digest: str, scopes: int, created_ns: int) -> None:
@@ -173,6 +176,7 @@ class ApiKey:
         self.roles = 0  # the user's roles at its creation, which it never exceeds; 0 below rules level 15
         self.issued_by = ""  # the administrator who issued it to a customer; empty if its user created it
         self.issuer_key_id = ""  # the API key that this administrator used, if any
+        self.suspension = 0  # mask of the reasons ISSUER_… why an issued key does not work now
 
 
 class SecondFactor:

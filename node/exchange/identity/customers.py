@@ -11,7 +11,7 @@ from node.exchange import rejects
 from node.exchange.commands import Command, EndKeyAndIssued, IssueKey, StopUser
 from node.exchange.events import Event, KeyCreated, KeyEnded, UserStatusChanged
 from node.exchange.funds import debtor_orders, stopped_orders
-from node.exchange.identity import logins
+from node.exchange.identity import issued_keys, logins
 from node.exchange.identity.credentials import BEFORE_KEY, SCOPE_MANAGE
 from node.exchange.identity.logins import check_administrator, check_known, existing_user
 from node.exchange.identity.user_admin import FROZEN, check_administrator_remains
@@ -58,6 +58,8 @@ def issue_key(state: State, command: IssueKey, raw: bytes, events: list[Event]) 
     key = logins.add_key(state, user, command, replaced)
     key.issued_by = command.by
     key.issuer_key_id = key_id_of(command)
+    if command.by and state.rules.suspends_issued_keys:
+        state.user(command.by).is_issuer = True
     events.append(KeyCreated(user.user_id, key.key_id, key.name))
     if replaced:
         events.append(KeyEnded(user.user_id, replaced))
@@ -92,6 +94,7 @@ def stop_user(state: State, command: StopUser, raw: bytes, events: list[Event]) 
     user.is_stopped = True
     user.revoke()
     events.append(UserStatusChanged(user.user_id, FROZEN, user.generation, command.reason))
+    issued_keys.follow_issuer(state, user, events)
     if state.settlements.running is None:
         stopped_orders.cancel(state, user, debtor_orders.CANCELS_PER_COMMAND, events)
     debtor_orders.add(state, user)

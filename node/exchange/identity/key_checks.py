@@ -71,7 +71,8 @@ def _check(state: State, command: Command, sender: User, key_id: str) -> None:
     is_own = subject is sender and isinstance(command, SELF_SERVICE)
     roles = TRADING_ROLES if is_own else ROLES_OF[type(command)]
     key = sender.keys.get(key_id)
-    if key is None or sender.status != UserStatus.ACTIVE or not (sender.roles & roles and key.roles & roles):
+    is_active = sender.status == UserStatus.ACTIVE
+    if key is None or key.suspension or not (is_active and sender.roles & roles and key.roles & roles):
         raise Refused(rejects.RIGHTS_ENDED, Message("credentials_changed", user_id=sender.user_id))
     if key.scopes & SCOPE_MANAGE:
         _check_manage_key(command, key, subject)

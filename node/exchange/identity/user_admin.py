@@ -42,6 +42,7 @@ from node.exchange.execution import risk
 from node.exchange.funds import debtor_orders
 from node.exchange.funds.accounts import close, closing_blockers
 from node.exchange.funds.ledger import Account
+from node.exchange.identity import issued_keys
 from node.exchange.identity.logins import check_administrator, check_known, check_level, check_requester, existing_user
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.limits.idempotency import Request, repeated
@@ -116,6 +117,8 @@ def _register(state: State, command: RegisterUser | CreateUser, events: list[Eve
     # Administrators never register themselves: the first one is created at bootstrap with a generated password.
     if command.password_hash:
         user.password_given = state.rules.marks_given_passwords and bool(command.by or command.roles & ADMIN)
+    if command.roles & ADMIN and state.rules.resets_end_keys:
+        user.made_admin_by = command.by
     state.users[user_id] = user
     state.usernames[name] = user
     _set_profile(state, user, command.phone, command.email, command.real_name)
@@ -130,6 +133,8 @@ def set_password(state: State, command: SetPassword, raw: bytes, events: list[Ev
     user.password_given = False
     user.revoke()
     events.append(TokensRevoked(user.user_id, user.generation))
+    if state.rules.resets_end_keys:
+        issued_keys.end_own_keys(state, user, events)
 
 
 def change_password(state: State, command: ChangePassword, raw: bytes, events: list[Event]) -> None:
@@ -140,15 +145,16 @@ def change_password(state: State, command: ChangePassword, raw: bytes, events: l
     user = existing_user(state, command.user_id)
     check_requester(state, command.by, command.generation, command.login_id)
     _replace_password(user, command.password_hash, command.login_id, events)
-    if command.by != user.user_id:  # recovery from a stolen password: the thief may have created API keys
-        user.keys.clear()
+    is_reset = command.by != user.user_id  # recovery from a stolen password: the thief may have created API keys
+    if is_reset:
         user.password_given = state.rules.marks_given_passwords
+    if is_reset or isinstance(command, ChangePasswordEndKeys):
+        issued_keys.end_own_keys(state, user, events)
 
 
 def change_password_end_keys(state: State, command: ChangePasswordEndKeys, raw: bytes, events: list[Event]) -> None:
     check_known(state, command, state.rules.checks_askers)
     change_password(state, command, raw, events)
-    state.user(command.user_id).keys.clear()
 
 
 def reset_password(state: State, command: ResetPassword, raw: bytes, events: list[Event]) -> None:
@@ -160,7 +166,7 @@ def reset_password(state: State, command: ResetPassword, raw: bytes, events: lis
     if user.status != ACTIVE or user.reset_digest != command.code_digest or user.reset_until_ns < state.real_ns:
         raise Refused(rejects.RIGHTS_ENDED, Message("reset_code_expired", user_id=user.user_id))
     _replace_password(user, command.password_hash, "", events)
-    user.keys.clear()
+    issued_keys.end_own_keys(state, user, events)
 
 
 def _replace_password(user: User, password_hash: str, login_id: str, events: list[Event]) -> None:
@@ -186,9 +192,12 @@ def set_roles(state: State, command: SetRoles, raw: bytes, events: list[Event]) 
     _check_roles(command.roles)
     if not command.roles & ADMIN:
         check_administrator_remains(state, user)
+    if command.roles & ADMIN & ~user.roles and state.rules.resets_end_keys:
+        user.made_admin_by = command.by
     user.roles = command.roles
     user.revoke()
     events.append(RolesChanged(user.user_id, user.roles, user.generation))
+    issued_keys.follow_issuer(state, user, events)
     if risk.lacks_trading_role(user, state.rules):
         debtor_orders.add(state, user)
         if state.settlements.running is None:
@@ -223,6 +232,7 @@ def set_user_status(state: State, command: SetUserStatus, raw: bytes, events: li
     if status == FROZEN and state.rules.has_corrections:
         debtor_orders.add(state, user)
     events.append(UserStatusChanged(user.user_id, status, user.generation, command.reason))
+    issued_keys.follow_issuer(state, user, events)
     if status == DELETED:
         _set_profile(state, user, "", "", "")
         user.places.clear()

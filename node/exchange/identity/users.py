@@ -36,11 +36,13 @@ class User:
         "email",
         "factor",
         "generation",
+        "is_issuer",
         "is_stopped",
         "keys",
         "live_orders",
         "login_failures",
         "logins",
+        "made_admin_by",
         "password_given",
         "password_hash",
         "phone",
@@ -95,6 +97,8 @@ class User:
         self.places: LoginSources = {}
         self.logins: Logins = {}
         self.keys: dict[str, ApiKey] = {}
+        self.is_issuer = False  # customers may have keys that this user issued; from rules level 16
+        self.made_admin_by = ""  # the user who last granted this one the role Admin; from rules level 16
         self.factor: SecondFactor | None = None  # two-factor authentication
         self.password_given = False  # another user set the password and may know it
         self.reset_digest = ""  # digest of the pending password reset code, if any

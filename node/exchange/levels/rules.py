@@ -227,6 +227,9 @@ class Rules(NamedTuple):
     keeps_settled_margins: bool = False  # a corrected statement's margin uses the rates of its settlement
     closes_await_feed: bool = False  # an entrant's closing order waits through a live market's pause
     reports_removed_quotes: bool = False  # an auction has an event for the market's orders that it removes
+    suspends_issued_keys: bool = False  # an issued key depends on its issuer (`issued_keys`)
+    resets_end_keys: bool = False  # SetPassword revokes the user's keys, and users record who granted them Admin
+    cursors_have_rights: bool = False  # a cursor of the change feed records which tables its reader saw in full
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
     cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
     reserves_margin_steps: bool = False  # the withdrawal quota counts the coming settlement's rates (`next_margin`)
@@ -626,6 +629,9 @@ SIXTEEN: Final = FIFTEEN._replace(
         "a reference that a colleague has used pays nothing and opens no account (only an equal payment was rejected)",
         "a resume can name the halt that it ends (a late retry could end a newer halt)",
         "an account whose freeze a restore has kept loses the orders that the freeze forbids (they could still trade)",
+        "the keys that an administrator issued are suspended when that administrator's access ends (they kept working)",
+        "`reset-admin-password` revokes the administrator's API keys at once (they stayed valid)",
+        "a reader of the change feed who may no longer see all accounts gets an error (their rows were skipped)",
     ),
     cancels_products=True,
     reserves_margin_steps=True,
@@ -634,6 +640,9 @@ SIXTEEN: Final = FIFTEEN._replace(
     keeps_keys_by_customer=True,
     resumes_named_halt=True,
     restores_account_freezes=True,
+    suspends_issued_keys=True,
+    resets_end_keys=True,
+    cursors_have_rights=True,
 )
 
 LEVELS: Final = (

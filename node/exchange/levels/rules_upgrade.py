@@ -27,7 +27,7 @@ from node.exchange.funds import (
     risk_monitor,
 )
 from node.exchange.funds.ledger import Account
-from node.exchange.identity import user_admin
+from node.exchange.identity import issued_keys, user_admin
 from node.exchange.levels.rules import EIGHT, ELEVEN, LaterRelease, Rules, needs
 from node.exchange.limits import idempotency_eviction
 from node.exchange.markets import history_import
@@ -54,6 +54,8 @@ def raise_rules(state: State, command: RaiseRules, raw: bytes, events: list[Even
     if following >= EIGHT.level and not state.users and not state.instruments:
         state.created_at_level = following
     events.append(RulesRaised(following))
+    if state.rules.suspends_issued_keys:
+        issued_keys.report_suspended(state, events)
     debts.note_all(state, events)
     sessions.follow_calendars(state, events)
     if following == ELEVEN.level:  # a running auction may now match at another price
@@ -94,6 +96,8 @@ def follow(state: State, rules: Rules) -> None:
         for user in state.users.values():
             for key in user.keys.values():
                 key.roles = user.roles
+    if rules.suspends_issued_keys and not before_rules.suspends_issued_keys:
+        issued_keys.adopt(state)
     if rules.forgets_account_names and not before_rules.forgets_account_names:
         for user in state.users.values():
             if user.status == user_admin.DELETED:

@@ -108,14 +108,14 @@ USER: Final = Layout(
     User,
     stored="user_id username password_hash roles registration_id generation created_index created_ns status "
     "status_reason phone email real_name login_failures blocked_until_ns armed_sessions registration_print "
-    "password_given reset_digest reset_until_ns is_stopped",
+    "password_given reset_digest reset_until_ns is_stopped is_issuer made_admin_by",
     linked="accounts requests places logins keys factor",
     derived="debt live_orders waiting_conditionals",
 )
 PLACE: Final = Layout(LoginSource, stored="name known failures failed_ns blocked_until_ns")
 LOGIN: Final = Layout(Login, stored="login_id began_ns origin client ended_ns new_place")
 KEY: Final = Layout(
-    ApiKey, stored="key_id name digest scopes created_ns expires_ns addresses roles issued_by issuer_key_id"
+    ApiKey, stored="key_id name digest scopes created_ns expires_ns addresses roles issued_by issuer_key_id suspension"
 )
 FACTOR: Final = Layout(SecondFactor, stored="sealed step recovery set_ns")
 REQUESTS: Final = Layout(IdempotencyKeys, linked="_by_id sequences", derived="_ages _user total")

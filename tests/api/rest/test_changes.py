@@ -11,7 +11,8 @@ import pytest
 import trio
 
 from examples import sqlite_copy
-from node.exchange.commands import Deposit, OpenAccount, RevokeTokens
+from node.exchange.commands import Deposit, OpenAccount, RaiseRules, RevokeTokens, SetRoles
+from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
 from qaexchange import AsyncClient, Conflict, SyncClient, TrioClient
 from tests.api.exchange import client, exchange
@@ -165,3 +166,25 @@ async def test_the_sqlite_example_resumes_after_a_crash_in_a_page(tmp_path, monk
             rows = db.execute(f"SELECT log_index, seq FROM {table} ORDER BY 1, 2").fetchall()
             assert rows == [(row["log_index"], row["seq"]) for row in changes if row["table"] == table]
         assert db.execute("SELECT DISTINCT price FROM fills").fetchall() == [("70000.0000",)]
+
+
+@pytest.mark.parametrize("level", [15, 16])
+async def test_a_cursor_does_not_skip_the_accounts_that_its_reader_has_lost(node, level):
+    await node.apply(*(RaiseRules(rules.level) for rules in LEVELS[node.machine.rules.level : level]))
+    root, _ = await node.add_trader("root", role=Role.ADMIN)
+    carl, _ = await node.add_trader("carl", role=Role.ADMIN)
+    _, hers = await node.add_trader("alice")
+    cursor = (await page(node, carl, after="now"))["cursor"]
+    old_form = "-".join(cursor.split("-")[:2])
+    assert (cursor == old_form) == (level == 15)
+    await node.apply(SetRoles(carl, int(Role.SETTLEMENT)), Deposit(hers, 5 * YUAN, "wire-1"))
+    await page(node, carl, after=old_form)
+    assert len((await page(node, carl, after=cursor, tables="funds"))["changes"]) == 1
+    await node.apply(SetRoles(carl, int(Role.TRADER)))
+    if level == 16:
+        error = await page(node, carl, 403, after=cursor, tables="funds,settlements")
+        assert (error["name"], error["details"]) == ("CHANGES_HIDDEN", {"tables": ["funds"]})
+        await page(node, carl, 403, after=cursor)
+    narrowed = await page(node, carl, after=cursor, allow_gaps="true")
+    assert (await page(node, carl, after=narrowed["cursor"]))["changes"] == []
+    assert len((await page(node, root, after=cursor, tables="funds"))["changes"]) == 1

@@ -155,7 +155,7 @@ OURS = {
     "POST /admin/users/{}/lift-delays", "GET /api/auth/sessions", "DELETE /api/auth/sessions/{}",
     "GET /api/auth/keys", "POST /api/auth/keys", "DELETE /api/auth/keys/{}",
     "GET /admin/users/{}/keys", "DELETE /admin/users/{}/keys/{}", "POST /admin/users/{}/keys",
-    "POST /admin/users/{}/stop",
+    "POST /admin/users/{}/stop", "POST /admin/users/{}/issued-keys/take-over", "DELETE /admin/users/{}/issued-keys",
     "GET /admin/users/{}/sessions", "DELETE /admin/users/{}/sessions/{}",
     "GET /api/auth/second-factor", "POST /api/auth/second-factor", "POST /api/auth/second-factor/confirm",
     "POST /api/auth/forgot", "POST /api/auth/reset", "PUT /api/auth/email",

@@ -51,6 +51,8 @@ from qaexchange.bodies.admin.settlement import SettlementPrices as SettlementPri
 from qaexchange.bodies.admin.trade_corrections import SettlementCorrection as SettlementCorrection
 from qaexchange.bodies.admin.trade_corrections import TradeBust as TradeBust
 from qaexchange.bodies.announcements import Published as Published
+from qaexchange.bodies.logins import AccessReceipt as AccessReceipt
+from qaexchange.bodies.logins import IssuedKeys as IssuedKeys
 from qaexchange.bodies.market import Instrument as Instrument
 from qaexchange.bodies.orders import Order as Order
 from qaexchange.bodies.pages import Page as Page

@@ -219,7 +219,7 @@ _BY_CODE: Final[dict[int, type[ClientError]]] = {
     9004: RateLimited, 9005: Unavailable, 9006: Forbidden, 9007: NotFound, 9008: BadRequest, 9009: BadRequest,
     9010: Forbidden, 9011: Unavailable, 9012: Unauthenticated, 9013: NotFound, 9014: RateLimited,
     9015: Unauthenticated, 9016: Unauthenticated, 9017: Forbidden, 2037: Forbidden,
-    9030: NotFound, 9031: Unavailable, 9032: Conflict,
+    9030: NotFound, 9031: Unavailable, 9032: Conflict, 9033: Forbidden,
 }  # fmt: skip
 
 

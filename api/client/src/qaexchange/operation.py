@@ -232,12 +232,15 @@ class Endpoint:
 
     def _result(self, done: Done, asked: str) -> Any:
         kind = self.answer
+        options = getattr(kind, "__args__", ())
+        if options and isinstance(options[0], type) and issubclass(options[0], Receipt):
+            kind = options[0]  # None stands only for an earlier attempt's success
         if kind is bytes:
             export_notes.warn(done.notes)
             return bytes(done.data)
         if kind is type(None):
             return None
-        if Receipt in (kind, *getattr(kind, "__args__", ())):
+        if kind is Receipt:
             if done.receipt is None:
                 raise errors.ProtocolError("the response to a command has no receipt", asked=asked)
             _log_warning(decode(done.data, object, asked))

@@ -565,6 +565,18 @@ const TEXTS = {
     '客户欠款由准备金覆盖；不足时，当日已结算的盈利暂不能取出。',
     'Covers accounts with negative equity. While debts exceed the fund, settled profits cannot be withdrawn.',
   ],
+  issuedKeys: ['为客户签发的密钥', 'Keys issued to customers'],
+  issuedKeyCounts: ['已签发：{0}；其中已暂停：{1}。', 'Issued: {0}. Suspended: {1}.'],
+  keysSuspended: ['该用户签发的密钥已暂停：{0} 个。', 'Suspended keys that this user has issued: {0}.'],
+  switchSuspendedKeys: [
+    '已暂停 {0} 个客户密钥，其签发人是：{1}。请在签发人的页面接管或撤销。',
+    'Suspended keys of customers: {0}. Take them over or revoke them on the pages of their issuers: {1}.',
+  ],
+  aboutIssuedKeys: [
+    '接管后，已暂停的密钥恢复可用。该用户可能留有这些密钥的副本；如不再信任该用户，请撤销。',
+    'If you take them over, suspended keys work again. This user may have kept copies, so revoke them if in doubt.',
+  ],
+  takeOverKeys: ['接管', 'Take over'],
   aboutDisableFactor: [
     '仅用于丢失验证器和全部恢复码的用户；其所有会话将被下线。',
     'For a user who has lost their authenticator app and all recovery codes. All their sessions are revoked.',

@@ -625,6 +625,8 @@ export const TEXTS = {
   update: ['修改', 'Update'],
   save: ['保存', 'Save'],
   confirmAbove: ['超过此手数时须确认', 'Confirm orders larger than (lots)'],
+  ownPassword: ['您的密码', 'Your own password'],
+  keySuspended: ['已暂停', 'suspended'],
   activeSessions: ['登录会话', 'Active sessions'],
   aboutLogout: [
     '在所有设备上退出，所有令牌立即失效。',

@@ -61,7 +61,7 @@ function KeyList({ keys, error, end }: { keys: Key[] | undefined; error: string;
       error={error}
       id={(one) => one.key_id}
       columns={[
-        { title: 'name', of: (o) => o.name },
+        { title: 'name', of: (o) => (o.suspended ? `${o.name} (${t('keySuspended')})` : o.name) },
         { title: 'permissions', of: (o) => o.scopes.map((one) => t(one as Word)).join(', ') },
         { title: 'until', of: (o) => (o.expires_at_ns ? formatTime(o.expires_at_ns, 'moment') : '–') },
         { title: 'address', of: (o) => o.addresses.join(', ') || t('all'), rank: 2 },

@@ -3,6 +3,7 @@ import type { ComponentChildren } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { confirmAfterUnknown } from '../core/intention'
 import { ApiError, UnknownOutcome } from '../core/session'
+import { me } from '../core/state'
 import { parseNumber } from '../core/tables'
 import { t, type Word } from '../core/words'
 import { ActionOutput, useAction } from './Action'
@@ -29,17 +30,32 @@ export type Values = Record<string, string | number | boolean | undefined>
 interface Props {
   fields: Field[]
   action: Word
-  send: (values: Values) => Promise<string | void> // may return a message to show
+  send: (values: Values, proof: Values) => Promise<string | void> // may return a message to show
   danger?: string // text that the user must type to confirm
   keep?: boolean // the form only previews or logs in, so it keeps its values
   children?: ComponentChildren
   wide?: boolean
 }
 
-/** After a success, the form returns to its fields' `value`, and locks itself for a moment. */
+/** The fields with which users prove themselves, if their login is too old for a request. */
+const proofFields = (): Field[] => [
+  { name: 'own_password', label: 'ownPassword', type: 'password', complete: 'current-password' },
+  ...(me.value?.second_factor === 'set' ? [{ name: 'code', label: 'code', complete: 'one-time-code' } as const] : []),
+]
+
+const needsProof = (failure: unknown) => failure instanceof ApiError && failure.body.details.needs === 'password'
+
+/**
+ * After a success, the form returns to its fields' `value`, and locks itself for a moment.
+ *
+ * If the exchange asks for the user's own password, the form adds fields for it, and passes them to `send` as `proof`.
+ */
 export function Form({ fields, action, send, danger, keep, children, wide }: Props) {
   const { busy, message, error, run } = useAction()
   const [locked, setLocked] = useState(false)
+  const [asksProof, setAsksProof] = useState(false)
+  const hasPassword = fields.some((field) => field.complete === 'current-password')
+  const proof = asksProof && !hasPassword ? proofFields() : []
   const box = useRef<HTMLFormElement>(null)
   const unanswered_ms = useRef(0) // the time of an unanswered attempt that had no idempotency key
   const submit = async () => {
@@ -49,11 +65,13 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
       throw new Error(`${t('typeName')} ${danger}`)
     if (unanswered_ms.current) confirmAfterUnknown(unanswered_ms.current)
     unanswered_ms.current = 0
-    const result = await send(values).catch((failure: unknown) => {
+    const result = await send(values, read(proof, form)).catch((failure: unknown) => {
+      if (needsProof(failure)) setAsksProof(true)
       if (failure instanceof UnknownOutcome && !failure.hasKey) unanswered_ms.current = Date.now()
       throw failure
     })
     if (!keep) form.reset()
+    setAsksProof(false)
     setLocked(!keep)
     return result
   }
@@ -72,7 +90,7 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
   }, [focused])
   return (
     <form ref={box} class={wide ? 'form wide' : 'form'} onSubmit={onSubmit} onInput={() => setLocked(false)} noValidate>
-      {fields.map((field) => (
+      {[...fields, ...proof].map((field) => (
         <Entry key={field.name} field={field} invalid={field === invalid} />
       ))}
       {danger && (

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
 
+from node.exchange.commands import IssueKey
 from node.exchange.types import Role
 from tests.api.exchange import PASSWORD, Node, exchange
 from tests.node.cli.test_client_commands import Type, typed  # noqa: F401 (a fixture)
@@ -46,3 +48,19 @@ async def test_an_administrator_lists_and_revokes_a_users_key_and_session(typed:
     await typed("user sessions ada", says=login.login_id)
     await typed(f"user revoke-session ada {login.login_id}")
     assert login.ended_ns and not ada.keys
+
+
+async def test_an_administrator_gives_the_password_and_decides_about_issued_keys(typed, node):  # noqa: F811
+    await node.add_trader("chief", role=Role.ADMIN)
+    await typed("login chief", piped=f"{PASSWORD}\n")
+    await typed("user create carl Admin", piped="first horse\nwrong horse\n", status=1, says="LOGIN_FAILED")
+    await typed("user create carl Admin", piped=f"first horse\n{PASSWORD}\n")
+    await typed("user create ada Trader --no-password")
+    carl, ada = node.machine.usernames["carl"], node.machine.usernames["ada"]
+    await node.apply(IssueKey(ada.user_id, "k1", "app", "0" * 64, 1, by=carl.user_id))
+    assert json.loads(await typed("user freeze carl --json"))["suspended_keys"] == 1
+    await typed("user keys ada", says="yes")
+    assert json.loads(await typed("user take-over-keys carl --json", piped=f"{PASSWORD}\n"))["count"] == 1
+    assert not ada.keys["k1"].suspension
+    await typed("user revoke-issued-keys chief")
+    assert not ada.keys

@@ -37,6 +37,7 @@ ODDS = {
     commands.CreateUser: 1, commands.ChangePassword: 2, commands.RecordAttempt: 12, commands.LiftDelays: 1,
     commands.EndLogin: 3, commands.CreateKey: 4, commands.EndKey: 2, commands.EndIdleLogins: 1,
     commands.IssueKey: 2, commands.EndKeyAndIssued: 1, commands.StopUser: 1,
+    commands.TakeOverKeys: 1, commands.EndIssuedKeys: 1,
     commands.SetFactor: 4, commands.EndFactor: 2, commands.UseCode: 6, commands.AllowReset: 3,
     commands.ChangeEmail: 2, commands.ResetPassword: 3, commands.ChangePasswordEndKeys: 2,
     commands.CancelByAdministrator: 5, commands.AdjustCash: 5, commands.RelistInstrument: 3,

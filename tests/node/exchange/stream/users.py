@@ -6,7 +6,7 @@ import random
 
 from node.exchange import commands
 from node.exchange.machine import Machine
-from node.exchange.types import UserStatus
+from node.exchange.types import Role, UserStatus
 from tests.node.exchange.driver import HOUR_NS, MINUTE_NS
 
 ABOUT_USERS = (
@@ -14,6 +14,7 @@ ABOUT_USERS = (
     commands.RegisterUser, commands.SetPassword, commands.RevokeTokens, commands.SetRoles, commands.SetUserStatus,
     commands.SetProfile, commands.RecordLogin, commands.RecordAccess, commands.ArmSession, commands.LoseSession,
     commands.EndIdleLogins, commands.IssueKey, commands.EndKeyAndIssued, commands.StopUser,
+    commands.TakeOverKeys, commands.EndIssuedKeys,
     commands.CreateUser, commands.ChangePassword, commands.RecordAttempt, commands.LiftDelays, commands.EndLogin,
     commands.CreateKey, commands.EndKey, commands.SetFactor, commands.EndFactor, commands.UseCode,
     commands.AllowReset, commands.ChangeEmail, commands.ResetPassword, commands.ChangePasswordEndKeys,
@@ -62,6 +63,13 @@ def about_users(rng: random.Random, machine: Machine, kind: type) -> commands.Co
     if kind is commands.EndKeyAndIssued:
         issuer = rng.choice([one for one in machine.users.values() if one.keys] or [machine.users[user_id]])
         return commands.EndKeyAndIssued(issuer.user_id, rng.choice((some, *issuer.keys)))
+    if kind in (commands.TakeOverKeys, commands.EndIssuedKeys):
+        issuer_id = rng.choice([one.user_id for one in machine.users.values() if one.is_issuer] or [user_id])
+        if kind is commands.EndIssuedKeys:
+            return commands.EndIssuedKeys(issuer_id)
+        admins = [one for one in machine.users.values() if one.roles & Role.ADMIN]
+        successor = rng.choice(admins or [machine.users[user_id]])
+        return commands.TakeOverKeys(issuer_id, successor.user_id, successor.generation)
     if kind is commands.IssueKey:
         return issue_key(rng, machine, user_id, some)
     if kind in WHO_COMES_IN:

@@ -37,6 +37,7 @@ class Key(msgspec.Struct):
     roles: list[str] = []  # the key never exceeds these roles, even after a promotion
     issued_by: str | None = None  # the id of the administrator who issued it to a customer
     issuer_key_id: str | None = None  # the API key that this administrator used
+    suspended: bool = False  # that administrator's access has ended, so the key does not work now
 
 
 class Keys(msgspec.Struct):
@@ -44,6 +45,32 @@ class Keys(msgspec.Struct):
 
     keys: list[Key]
     password_needed: bool = False  # creating a key requires the password
+    issued_keys: int = 0  # the number of customers' keys that this user has issued; known from rules level 16
+    suspended_keys: int = 0  # how many of those are suspended
+
+
+class SuspendedKey(msgspec.Struct):
+    """A customer's key that is suspended, because its issuer is no longer an active administrator."""
+
+    user_id: str
+    username: str
+    key_id: str
+    name: str
+    issued_by: str  # the issuer's user id
+
+
+class IssuedKeys(msgspec.Struct):
+    """The result of taking over or revoking the keys that a user has issued."""
+
+    user_id: str
+    count: int
+    receipt: Receipt | None = None
+
+
+class AccessReceipt(Receipt, frozen=True, kw_only=True):
+    """The receipt of a change of a user's status, roles or password."""
+
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
 
 
 class NewKey(msgspec.Struct):

@@ -11,6 +11,7 @@ from decimal import Decimal
 import msgspec
 
 from qaexchange.bodies.admin.managed import AccountLimits
+from qaexchange.bodies.logins import Session
 
 
 class Registered(msgspec.Struct):
@@ -39,6 +40,7 @@ class TokensRevoked(msgspec.Struct):
 
     user_id: str
     message: str
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
 
 
 class DelaysLifted(msgspec.Struct):
@@ -70,6 +72,14 @@ class Recovered(msgspec.Struct):
     user_id: str
     username: str
     roles: list[str]
+    revoked_sessions: list[Session] = []
+    revoked_keys: list[str] = []  # the names of the user's own API keys
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
+    created_administrators: list[str] = []  # the users who got the role Admin from this one; known from rules level 16
+    other_administrators: list[str] = []
+
+    def __repr__(self) -> str:
+        return f"Recovered(user_id={self.user_id!r}, username={self.username!r})"
 
 
 class RolesChanged(msgspec.Struct):
@@ -78,6 +88,7 @@ class RolesChanged(msgspec.Struct):
     user_id: str
     roles: list[str]
     message: str
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
 
 
 class UserStatus(msgspec.Struct):
@@ -87,6 +98,7 @@ class UserStatus(msgspec.Struct):
     status: str  # active, frozen, deleted
     reason: str | None
     closed_accounts: list[str] = []
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
 
 
 class AccountFreeze(msgspec.Struct):

@@ -68,6 +68,7 @@ class UserStopped(msgspec.Struct):
     reason: str | None
     orders_left: int  # orders and conditional orders that the exchange has yet to cancel, which it does by itself
     receipt: Receipt | None = None
+    suspended_keys: int = 0  # the customers' keys that this user has issued, and that are now suspended
 
 
 class UserPage(Page):

@@ -67,15 +67,22 @@ class AdminCalls:
         email: str | None = None,
         real_name: str | None = None,
         request_id: str | None = None,
+        own_password: str | None = None,
+        code: str | None = None,
     ) -> m.User:
-        """Create a user with the given roles. A Trader needs no password, and then gets keys from `issue_key`."""
+        """Create a user with the given roles. A Trader needs no password, and then gets keys from `issue_key`.
+
+        The role Admin needs a recent login, or else `own_password` and any two-factor `code`.
+        """
 
     @post("/admin/import/check")
     def check_import(self, rows: Sequence[imports.RowToCheck]) -> imports.CheckedRows:
         """Find out which users, accounts and first deposits of up to 50 rows exist already."""
 
     @write("POST", "/admin/import/users", part="rows", share=PASSWORD)
-    def import_users(self, rows: Sequence[imports.UserToImport]) -> list[imports.ImportedUser]:
+    def import_users(
+        self, rows: Sequence[imports.UserToImport], *, own_password: str | None = None, code: str | None = None
+    ) -> list[imports.ImportedUser]:
         """Create up to 50 users. Return the first rows, which are done; send the others again."""
 
     @write("POST", "/admin/import/accounts", part="rows")
@@ -83,11 +90,16 @@ class AdminCalls:
         """Open and fund up to 50 accounts. Return the first rows, which are done; send the others again."""
 
     @write("POST", "/admin/users/<user_id>/roles")
-    def set_roles(self, user_id: str, roles: Sequence[o.Role]) -> m.Receipt:
-        """Replace a user's roles and revoke the user's tokens."""
+    def set_roles(
+        self, user_id: str, roles: Sequence[o.Role], *, own_password: str | None = None, code: str | None = None
+    ) -> o.AccessReceipt:
+        """Replace a user's roles and revoke the user's tokens.
+
+        Granting Admin needs a recent login, or else `own_password` and any two-factor `code`.
+        """
 
     @write("POST", "/admin/users/<user_id>/freeze")
-    def freeze_user(self, user_id: str, *, reason: str = "") -> m.Receipt:
+    def freeze_user(self, user_id: str, *, reason: str = "") -> o.AccessReceipt:
         """Block a user from logging in and revoke the user's tokens."""
 
     @write("POST", "/admin/users/<user_id>/stop")
@@ -98,12 +110,17 @@ class AdminCalls:
         """
 
     @write("POST", "/admin/users/<user_id>/unfreeze")
-    def unfreeze_user(self, user_id: str, *, reason: str = "") -> m.Receipt:
+    def unfreeze_user(self, user_id: str, *, reason: str = "") -> o.AccessReceipt:
         """Allow a frozen user to log in again."""
 
     @write("POST", "/admin/users/<user_id>/reset-password", share=PASSWORD)
-    def reset_password(self, user_id: str, new_password: str) -> m.Receipt:
-        """Set a new password for a user and revoke the user's tokens."""
+    def reset_password(
+        self, user_id: str, new_password: str, *, own_password: str | None = None, code: str | None = None
+    ) -> o.AccessReceipt:
+        """Set a new password for a user, and revoke the user's tokens and API keys.
+
+        For staff, this needs a recent login, or else `own_password` and any two-factor `code`.
+        """
 
     @get("/admin/users/<user_id>/keys", part="keys")
     def user_keys(self, user_id: str) -> list[m.Key]:
@@ -133,6 +150,17 @@ class AdminCalls:
 
         Returns None if an earlier attempt succeeded but its response was lost.
         """
+
+    @write("POST", "/admin/users/<user_id>/issued-keys/take-over")
+    def take_over_keys(self, user_id: str, *, own_password: str | None = None, code: str | None = None) -> o.IssuedKeys:
+        """Take over all keys that a user has issued to customers. Suspended keys work again.
+
+        This needs a recent login, or else `own_password` and any two-factor `code`.
+        """
+
+    @write("DELETE", "/admin/users/<user_id>/issued-keys")
+    def revoke_issued_keys(self, user_id: str) -> o.IssuedKeys:
+        """Revoke all keys that a user has issued to customers."""
 
     @get("/admin/users/<user_id>/sessions", part="sessions")
     def user_sessions(self, user_id: str) -> list[m.Session]:
@@ -165,14 +193,16 @@ class AdminCalls:
         """Clear the login delays caused by a user's failed attempts."""
 
     @write("POST", "/admin/users/<user_id>/end-second-factor", reached=FACTOR_NOT_FOUND)
-    def disable_user_second_factor(self, user_id: str) -> m.Receipt | None:
+    def disable_user_second_factor(
+        self, user_id: str, *, own_password: str | None = None, code: str | None = None
+    ) -> m.Receipt | None:
         """Disable two-factor authentication for a user who has lost the authenticator app and all recovery codes.
 
         Returns None if an earlier attempt succeeded but its response was lost.
         """
 
     @write("DELETE", "/admin/users/<user_id>", reached=USER_DELETED)
-    def delete_user(self, user_id: str) -> m.Receipt | None:
+    def delete_user(self, user_id: str) -> o.AccessReceipt | None:
         """Permanently delete a user and the user's empty accounts.
 
         Returns None if an earlier attempt succeeded but its response was lost.

@@ -1,5 +1,5 @@
 /** Cluster administration: membership, leadership, rules level, snapshots and backups. */
-import type { Cluster } from '../../core/api'
+import type { Cluster, RulesRaised } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { ms, integer } from '../../core/format'
 import { call, save, token, leader } from '../../core/session'
@@ -15,9 +15,11 @@ export default function Nodes() {
   const members = data.members
   const others = members.filter((one) => !one.leads)
   const raise = async () => {
-    const { level } = await call<{ level: number }>('POST', '/admin/cluster/rules', {})
+    const raised = await call<RulesRaised>('POST', '/admin/cluster/rules', {})
     refetch()
-    return `${t('rulesLevel')} ${level}`
+    const issuers = [...new Set(raised.first_suspended_keys?.map((key) => key.issued_by))].join(', ')
+    const suspended = raised.suspended_keys ? ` · ${t('switchSuspendedKeys', raised.suspended_keys, issuers)}` : ''
+    return `${t('rulesLevel')} ${raised.level}${suspended}`
   }
   const change = async ({ name, host, port, api_url, disk }: Values) => {
     const node = { name, host, port, api_url, disk: disk ?? '' }

@@ -8,6 +8,7 @@ export interface Edit<T> {
   changes: Values // only the edited fields; an emptied one is ''
   shown: T // the record that the user edited
   current: T // the record as the exchange has it now
+  proof: Values // the user's own password, if the exchange has asked for it
 }
 
 interface Props<T> {
@@ -23,12 +24,12 @@ export function RecordForm<T>({ record, fields, read, save, wide = false }: Prop
   const [edited, setEdited] = useState<T>()
   const shown = edited ?? record
   const shownFields = fields(shown)
-  const send = async (values: Values) => {
+  const send = async (values: Values, proof: Values) => {
     const before = Object.fromEntries(shownFields.map(({ name, value }) => [name, value ?? '']))
     const after = Object.fromEntries(shownFields.map(({ name }) => [name, values[name] ?? '']))
     const changes = changedValues(after, before)
     const hasChanges = Object.keys(changes).length > 0
-    const message = hasChanges ? await save({ changes, shown, current: await read() }) : t('nothingChanged')
+    const message = hasChanges ? await save({ changes, shown, current: await read(), proof }) : t('nothingChanged')
     setEdited(undefined)
     return message
   }

@@ -13,6 +13,7 @@ import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { badgeColumn, toneOfStatus } from './Badge'
 import { FixSessions } from './FixSessions'
+import { IssuedKeys } from './IssuedKeys'
 import { RecordForm, type Edit } from './RecordForm'
 
 const ROLES = ['Admin', 'RiskManager', 'Settlement', 'Trader', 'Analyst', 'ReadOnly'] as const
@@ -33,12 +34,13 @@ function All() {
   const { data, error, refetch } = useQuery<{ users: UserRow[]; total: number }>(
     `/admin/users?page_size=200&search=${encodeURIComponent(needle)}`,
   )
-  const create = async ({ username, password, real_name, init_cash, ...roles }: Values) => {
+  const create = async ({ username, password, real_name, init_cash, ...roles }: Values, proof: Values) => {
     const { user_id } = await callOnce<{ user_id: string }>('/admin/users', {
       username,
       password,
       real_name,
       roles: chosen(roles),
+      ...proof,
     })
     refetch()
     if (init_cash === undefined) return user_id
@@ -101,13 +103,14 @@ function One({ id }: { id: string }) {
   const { data: user, error, refetch } = useQuery<UserRow>(`/admin/users/${id}`)
   const [changes, setChanges] = useState(0) // each may revoke sessions or keys, so their lists load again
   if (!user) return <LoadingPage title="users" error={error} />
-  const send = (path: string) => async (body?: object) => {
-    await call('POST', `/admin/users/${id}/${path}`, body)
+  const send = (path: string) => async (body: object, proof: Values) => {
+    const done = await call<{ suspended_keys?: number }>('POST', `/admin/users/${id}/${path}`, { ...body, ...proof })
     setChanges(changes + 1)
     refetch()
+    return done.suspended_keys ? t('keysSuspended', done.suspended_keys) : undefined
   }
-  const saveRoles = ({ changes: ticked, current }: Edit<UserRow>) =>
-    send('roles')({ roles: ROLES.filter((role) => ticked[role] ?? current.roles.includes(role)) })
+  const saveRoles = ({ changes: ticked, current, proof }: Edit<UserRow>) =>
+    send('roles')({ roles: ROLES.filter((role) => ticked[role] ?? current.roles.includes(role)) }, proof)
   const frozen = user.status === 'frozen'
   return (
     <Page title="users" heading={user.real_name ?? user.username} about={user.real_name ? user.username : undefined}>
@@ -168,7 +171,7 @@ function One({ id }: { id: string }) {
           {user.second_factor && (
             <Panel title="secondFactor">
               <p class="dim">{t('aboutDisableFactor')}</p>
-              <Form action="turnOff" danger={user.username} fields={[]} send={() => send('end-second-factor')()} />
+              <Form action="turnOff" danger={user.username} fields={[]} send={send('end-second-factor')} />
             </Panel>
           )}
           <Panel title="delete">
@@ -186,6 +189,7 @@ function One({ id }: { id: string }) {
           <UserCredentials key={changes} userId={id} />
         </div>
       )}
+      <IssuedKeys key={`${user.status} ${changes}`} user={user} />
       <FixSessions userId={id} />
     </Page>
   )

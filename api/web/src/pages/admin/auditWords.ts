@@ -81,6 +81,8 @@ export const ACTIONS_ZH: Record<string, string> = {
   SetSession: '设置交易时段',
   SetSettlementPrices: '设置结算价',
   SetUserStatus: '设置用户状态',
+  TakeOverKeys: '接管已签发的密钥',
+  RevokeIssuedKeys: '撤销已签发的密钥',
   StopUser: '停止用户交易',
   StartPlayback: '开始回放',
   StopPlayback: '停止回放',

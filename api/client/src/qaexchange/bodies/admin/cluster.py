@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from qaexchange.bodies.logins import SuspendedKey
+
 
 class About(msgspec.Struct):
     """The response to `GET /`, which identifies the service and links to its documentation."""
@@ -56,6 +58,8 @@ class RulesRaised(msgspec.Struct):
     level: int
     raised_from: int
     release: str
+    suspended_keys: int = 0  # the number of customers' keys that the switch has suspended
+    first_suspended_keys: list[SuspendedKey] = []  # up to 1,000 of them
 
 
 class Member(msgspec.Struct):
