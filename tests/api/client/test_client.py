@@ -276,7 +276,6 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(admin, "set_product_status", "cu", "active")
         await of(admin, "halt_market", reason="news")
         await of(admin, "market_halt")
-        await of(admin, "open_market")  # it warns of the halt
         await of(admin, "resume_market")
         await of(admin, "product", "cu")
         await of(admin, "products")
@@ -293,7 +292,9 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await of(admin, "preview_settlement")
         await of(admin, "settle", today)
         await of(admin, "close_market")
-        await of(admin, "open_market")
+        await admin.halt_market()
+        assert "halted" in (await of(admin, "open_market")).warning
+        await admin.resume_market()
         await of(admin, "correct_settlement", [{"instrument_id": COPPER, "settlement_price": 69_900}], "a test")
         await of(admin, "settlement", today)
         await of(admin, "settlements")
