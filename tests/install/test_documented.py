@@ -25,8 +25,8 @@ WITHOUT_GUI = "./api/client loguru numpy requests ta-lib tzlocal", "--no-deps vn
 # The arguments of the `pip install` commands on one line of the manual, and a program that must then run.
 QUICK = {("./api/client",): CLIENT, ('"git+URL#subdirectory=api/client"',): CLIENT, WITHOUT_GUI: GATEWAY}
 LARGE = {  # hundreds of megabytes each
-    ("'./api/client[vnpy]'",): GATEWAY,
-    ("'.[vnpy]'",): f"{GATEWAY}; {EXCHANGE}",
+    ("uv", "'./api/client[vnpy]'"): GATEWAY,
+    ("-c constraints.txt -e '.[vnpy]'",): f"{GATEWAY}; {EXCHANGE}",
     ("'.[ctp]'",): f"import ziglang; {EXCHANGE}",
     ("-q -c constraints.txt .",): EXCHANGE,
     ("-c constraints.txt uv", "-c constraints.txt -e ."): EXCHANGE,

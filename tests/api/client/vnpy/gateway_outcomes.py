@@ -83,7 +83,7 @@ async def test_a_stop_without_a_response_is_not_rejected_by_a_later_outage(node,
     assert statuses == [Status.NOTTRADED]
 
 
-async def test_a_reconnect_publishes_every_missed_trade_and_reads_no_older_ones(node):  # noqa: F811
+async def test_a_connection_publishes_each_trade_of_the_day_once(node):  # noqa: F811
     await node.raise_rules()
     (user_id, account_id), (_, other) = await node.add_trader("ada", 10**10), await node.add_trader("bob", 10**10)
 
@@ -98,11 +98,11 @@ async def test_a_reconnect_publishes_every_missed_trade_and_reads_no_older_ones(
         client.use_token(node.token(user_id))
         orders = blotter.Blotter(client, mock.Mock(), account_id, gateway, nursery)
         await orders.begin()
-        assert gateway.on_trade.call_count == blotter.PAGE
+        assert gateway.on_trade.call_count == gateway.on_order.call_count == 1_100
         await buy(1_200)
         await orders.begin()
         published = [call.args[0].tradeid for call in gateway.on_trade.call_args_list]
-        assert published == [f"SHFE-T{number:010d}-BUY" for number in range(901, 2_301)]
+        assert published == [f"SHFE-T{number:010d}-BUY" for number in range(1, 2_301)]
         with mock.patch.object(client, "trades", wraps=client.trades) as trades:
             await orders.reverse_busted()
         assert trades.call_count == blotter.REVERSIBLE_MAX // blotter.PAGE

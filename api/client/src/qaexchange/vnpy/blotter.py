@@ -103,7 +103,7 @@ class Blotter:
     # Events from the exchange
 
     async def begin(self) -> set[str]:
-        """Pass the live orders, and the day's latest finished orders and trades, to vn.py. Raises ClientError.
+        """Pass the live orders, and the day's finished orders and trades, to vn.py. Raises ClientError.
 
         When called again after events were lost, it publishes every missed trade, even from an earlier day. Returns the
         instruments of the trades and live orders, whose positions the caller must publish next.
@@ -112,23 +112,21 @@ class Blotter:
         began_ns = (await self._client.market_session()).began_ns or 0
         # Trades are fetched before orders, so that the order of every trade is known.
         if self._traded_ns is None:
-            trades = (await self._client.trades(self._account_id, start_ns=began_ns + 1, page_size=PAGE)).items
             self._traded_ns = began_ns + 1
-        else:
-            trades = await _all(self._client.trades, self._account_id, start_ns=self._traded_ns)
-        ended = await self._client.orders(self._account_id, alive=False, page_size=PAGE)
-        ended.items = [order for order in ended.items if order.update_time_ns > began_ns]
+        trades = await _all(self._client.trades, self._account_id, start_ns=self._traded_ns)
+        ended = await self._ended_orders(max(began_ns, self._traded_ns))
+        ended = [order for order in ended if order.update_time_ns > began_ns]
         live = await read_live_orders(partial(self._client.orders, self._account_id))
         stops = await _all(self._client.conditionals, self._account_id, status="PENDING")
         for stop in stops:
-            self._adopt(stop, ended.items, live)
-        names = {order.order_id: self.order(order) for order in reversed([*live, *ended.items])}
+            self._adopt(stop, ended, live)
+        names = {order.order_id: self.order(order) for order in reversed([*live, *ended])}
         for order_id in [each.order_id for each in self._live.values() if each.order_id and each.order_id not in names]:
             names[order_id] = self.order(await self._client.order(order_id))
-        for instrument_id, order_id in {trade.instrument_id: trade.order_id for trade in reversed(trades)}.items():
-            if translation.symbol_of(instrument_id) not in self._latest:  # `recount_frozen` needs an order
-                with suppress(NotFound):  # a close at expiry has none
-                    names[order_id] = self.order(await self._client.order(order_id))
+        for trade in reversed(trades):
+            if trade.order_id not in names and translation.trade_id(trade) not in self._published:
+                with suppress(NotFound):  # a close at expiry has no order
+                    names[trade.order_id] = self.order(await self._client.order(trade.order_id))
         for trade in reversed(trades):
             self._publish_trade(trade, names.get(trade.order_id, trade.order_id))
         return {each.instrument_id for each in (*trades, *live, *stops)} | await self.reverse_busted()
@@ -225,6 +223,16 @@ class Blotter:
                     pass  # no leader at the moment; the next poll retries
 
     # Helpers
+
+    async def _ended_orders(self, since_ns: int) -> list[m.Order]:
+        """Return the finished orders that were placed since a time, and the older ones on the same page."""
+        orders: list[m.Order] = []
+        while True:
+            page = len(orders) // PAGE + 1
+            items = (await self._client.orders(self._account_id, alive=False, page=page, page_size=PAGE)).items
+            orders += items
+            if len(items) < PAGE or items[-1].insert_time_ns < since_ns:
+                return orders
 
     def _adopt(self, stop: m.ConditionalOrder, *orders: list[m.Order]) -> None:
         """Publish a pending stop that the gateway does not know yet. `orders` may include some that it has sent."""
