@@ -40,6 +40,7 @@ class Market:
         self._session = TradingDay(None, [])
         self.by_code: dict[str, Instrument] = {}
         self._statuses: dict[tuple[str, str], str] = {}
+        self._suspended: set[tuple[str, str]] = set()
         self._loaded_at = 0.0
         self._poll_now = trio.Event()
         self._time_ns = self._offset_ns = 0
@@ -107,7 +108,10 @@ class Market:
         await read_quotes(self._client, instrument_ids, depth=0)
 
     def statuses(self) -> list[Row]:
-        return [records.status(name, state, self.now_ns()) for name, state in self._statuses.items()]
+        return [self._status(name, state) for name, state in self._statuses.items()]
+
+    def _status(self, name: tuple[str, str], state: str) -> Row:
+        return records.status(name, state, self.now_ns(), is_suspended=name in self._suspended)
 
     async def find(self, exchange: str, code: str) -> Instrument:
         """Return a contract, whose exchange may be blank. Raises Refusal or ClientError."""
@@ -127,6 +131,7 @@ class Market:
         self.terms = {terms.instrument_id: terms for terms in listed}
         self.by_code = {terms.instrument_id.partition(".")[2]: terms for terms in listed}
         before, self._statuses = self._statuses, records.statuses(listed)
+        self._suspended = records.suspended(listed)
         rejoined = {  # contracts that have their product's status again
             (exchange, code): self._statuses[exchange, self.by_code[code].product]
             for exchange, code in before.keys() - self._statuses.keys()
@@ -135,7 +140,7 @@ class Market:
         for name, state in (self._statuses | rejoined).items():
             if before.get(name) != state:
                 for watcher in self.watchers:
-                    watcher(records.status(name, state, self.now_ns()))
+                    watcher(self._status(name, state))
 
     async def _set_clock(self) -> None:
         clock = await self._client.time()

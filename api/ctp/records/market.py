@@ -17,6 +17,8 @@ NO_PRICE: Final = sys.float_info.max
 DEPTH: Final = 5
 SNAPSHOT_NS: Final = 500_000_000
 NOT_TRADING: Final = "1"
+AUTOMATIC: Final = "1"  # the reasons for a status
+BY_HAND: Final = "2"
 _MONTH: Final = re.compile(r"[A-Za-z]+([0-9]{1,2})(0[1-9]|1[012])")
 # In order of precedence: a product has the first status that one of its contracts has.
 _STATUSES: Final = {
@@ -85,9 +87,20 @@ def statuses(listed: Sequence[Instrument]) -> dict[tuple[str, str], str]:
     return found
 
 
-def status(name: tuple[str, str], state: str, time_ns: int) -> Row:
+def suspended(listed: Sequence[Instrument]) -> set[tuple[str, str]]:
+    """Return the suspended contracts, and the products that have no other ones, by exchange and code."""
+    found: set[tuple[str, str]] = set()
+    trading: set[tuple[str, str]] = set()
+    for terms in listed:
+        codes = terms.product, terms.instrument_id.partition(".")[2]
+        (found if terms.status == "suspended" else trading).update((terms.exchange_id, code) for code in codes)
+    return found - trading
+
+
+def status(name: tuple[str, str], state: str, time_ns: int, *, is_suspended: bool) -> Row:
     exchange, code = name
-    row = {"InstrumentStatus": state, "EnterTime": moment(time_ns)[1], "EnterReason": "1"}
+    reason = BY_HAND if is_suspended else AUTOMATIC
+    row = {"InstrumentStatus": state, "EnterTime": moment(time_ns)[1], "EnterReason": reason}
     return names(f"{exchange}.{code}") | row
 
 

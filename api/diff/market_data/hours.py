@@ -10,6 +10,8 @@ Hours = dict[str, list[list[str]]]
 
 # TqSdk reads these hours as covering the whole week, because Friday night lasts until Monday evening.
 ALWAYS: Final[Hours] = {"day": [["00:00:00", "24:00:00"]], "night": [["18:00:00", "90:00:00"]]}
+# A `TargetPosTask` waits outside the trading hours, whereas a rejected order would end its program.
+SUSPENDED: Final[Hours] = {"day": [], "night": []}
 
 
 def clock(second: int) -> str:

@@ -9,12 +9,13 @@ from typing import Any, Final
 from api.backend.interface import Backend
 from api.backend.queries import DayBegan, DetailsOf, EndOfDay, MarketSnapshotOf
 from api.backend.values import BookUpdate, Contract, Details, MarketSnapshot
-from api.diff.market_data.hours import trading_time
+from api.diff.market_data.hours import SUSPENDED, trading_time
 from api.diff.merge_patch import ObjectState
 from api.diff.push_scheduler import Client, PushScheduler
 from api.render import qifi
 from api.render.objects import Number, average, money, price
 from api.sockets.feed import Feed
+from node.exchange.types import InstrumentStatus
 
 DEPTH: Final = 5
 NONE: Final = "-"  # clients read this as NaN
@@ -114,7 +115,10 @@ class QuoteFeed(Feed):
         return self.backend.ask(MarketSnapshotOf(self.instrument_id, DEPTH))
 
     def _describe(self, snapshot: MarketSnapshot) -> dict[str, Any]:
-        return terms(snapshot, self.backend.ask(DetailsOf(self.instrument_id)))
+        described = terms(snapshot, self.backend.ask(DetailsOf(self.instrument_id)))
+        if snapshot.status == InstrumentStatus.SUSPENDED:
+            described["trading_time"] = SUSPENDED
+        return described
 
 
 def market(instrument: MarketSnapshot, time_ns: int) -> dict[str, Any]:

@@ -149,19 +149,18 @@ def seconds(time: str) -> int:
 async def test_status_contracts_and_limits_change_during_the_day(desk: Desk) -> None:
     ada, quotes = await desk.logged_in(), await desk.logged_in("Md")
 
-    async def statuses(count: int) -> set[tuple[str, str]]:
-        return {
-            (row["InstrumentID"], row["InstrumentStatus"]) for row in await ada.rows("OnRtnInstrumentStatus", count)
-        }
+    async def statuses(count: int) -> set[tuple[str, str, str]]:
+        rows = await ada.rows("OnRtnInstrumentStatus", count)
+        return {(row["InstrumentID"], row["InstrumentStatus"], row["EnterReason"]) for row in rows}
 
-    assert await statuses(2) == {("cu", "2"), ("IF", "2")}
+    assert await statuses(2) == {("cu", "2", "1"), ("IF", "2", "1")}
     await desk.node.apply(copper("SHFE.cu2702"))
     admin, path = (await desk.node.add_trader("root", 0, Role.ADMIN))[0], "/admin/instrument/SHFE.cu2702"
     async with client(desk.node, admin) as http:
         assert (await http.post(f"{path}/status", json={"status": "suspended"})).is_success
-        assert await statuses(1) == {("cu2702", "1")}
+        assert await statuses(1) == {("cu2702", "1", "2")}
         assert (await http.post(f"{path}/status", json={"status": "active"})).is_success
-        assert await statuses(1) == {("cu2702", "2")}
+        assert await statuses(1) == {("cu2702", "2", "1")}
         assert [row["InstrumentID"] for row in await ada.query("Instrument", ProductID="cu")] == ["cu2701", "cu2702"]
         assert [row["ProductName"] for row in await ada.query("Product", ProductID="cu")] == ["沪铜"]
         quotes.call("SubscribeMarketData", ["cu2702"])

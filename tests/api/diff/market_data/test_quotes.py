@@ -11,7 +11,15 @@ import httpx
 import pytest
 
 from api.render.qifi import local_time
-from node.exchange.commands import AdvanceClock, PlaceOrder, SetCalendar, SetSettlementPrices, SettleDay
+from node.exchange.commands import (
+    AdvanceClock,
+    HaltMarket,
+    PlaceOrder,
+    ResumeMarket,
+    SetCalendar,
+    SetSettlementPrices,
+    SettleDay,
+)
 from node.exchange.trading_day.calendar import day_number, moment
 from node.exchange.types import Phase
 from tests.api.client.real import until
@@ -34,6 +42,19 @@ QUOTE = set(
         ]
     ).split()
 )
+
+
+@pytest.mark.parametrize("name", [COPPER, "KQ.m@SHFE.cu"])
+async def test_a_quote_has_no_trading_hours_during_a_halt(node: Node, name: str) -> None:
+    await node.add_trader("alice")
+    async with Client.trader(node, "alice") as client:
+        await client.send("subscribe_quote", ins_list=name)
+        hours = dict(await client.until(lambda: client.at("quotes", name, "trading_time")))
+        assert hours["day"]
+        await node.apply(HaltMarket())
+        await client.until(lambda: client.at("quotes", name, "trading_time") == {"day": [], "night": []})
+        await node.apply(ResumeMarket())
+        await client.until(lambda: client.at("quotes", name, "trading_time") == hours)
 
 
 async def test_a_large_subscription_arrives_in_parts(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
