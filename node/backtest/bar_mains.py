@@ -12,12 +12,13 @@ from node.backtest.bar_store import StoredContract
 Activity = dict[int, tuple[int, int]]  # a month's index -> its open interest and volume on one day
 
 
-def choose(months: Sequence[StoredContract], days: Mapping[int, Activity]) -> list[tuple[int, str]]:
+def choose(months: Sequence[StoredContract], days: Mapping[int, Activity], opening: Activity) -> list[tuple[int, str]]:
     """Return each main contract with the day after which it took over. `months` are in the order of delivery.
 
-    Without open interest, the volume decides.
+    `opening` has the figures of the first day's first rows, which choose the first one. Without open interest, the
+    volume decides.
     """
-    current = min(days[min(days)])
+    current = max(sorted(opening), key=opening.__getitem__)
     least = -1  # until the first choice, any month can win
     mains = [(0, months[current].contract.instrument_id)]
     for day, listed in sorted(days.items()):
@@ -39,7 +40,9 @@ def choose(months: Sequence[StoredContract], days: Mapping[int, Activity]) -> li
     return mains
 
 
-def follow(months: Sequence[StoredContract], days: Mapping[int, Activity], named: Mapping[int, str]) -> dict[int, int]:
+def follow(
+    months: Sequence[StoredContract], days: Mapping[int, Activity], opening: Activity, named: Mapping[int, str]
+) -> dict[int, int]:
     """Return the index of each day's main contract, if the files state it, or else nothing.
 
     They do if a series has `named` the months, or if no day has two months. Such a sequence may return to a month.
@@ -47,7 +50,7 @@ def follow(months: Sequence[StoredContract], days: Mapping[int, Activity], named
     if not named and any(len(listed) > 1 for listed in days.values()):
         return {}
     places = {month.contract.instrument_id: place for place, month in enumerate(months)}
-    chosen = choose(months, days)
+    chosen = choose(months, days, opening)
     first_named, last_named = min(named, default=0), max(named, default=0)
     sequence: dict[int, int] = {}
     current = None

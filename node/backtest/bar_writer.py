@@ -47,6 +47,7 @@ class BarWriter:
         self._file = file
         self._contracts: dict[str, Contract] = {}
         self._first: dict[str, tuple[int, int]] = {}  # each contract's first day, and the price that it starts from
+        self._openings: dict[tuple[str, int], tuple[int, int]] = {}  # the open interest and volume of a day's first bar
         self._days = defaultdict[str, bytearray](bytearray)
         self._hours: dict[tuple[str, int], Hours] = {}  # by calendar and day
         self._whole_days = defaultdict[str, dict[int, Bar]](dict)
@@ -73,6 +74,8 @@ class BarWriter:
             self._file.write(ROW.pack(opens_ns, ends_ns, *msgspec.structs.astuple(bar)))
         self.has_volume |= bool(traded)
         self._note_first(contract, day.trading_day, day.pre_settlement or day.open)
+        if bars:
+            self._openings[contract.instrument_id, day.trading_day] = bars[0].open_interest, bars[0].volume
         self._days[contract.instrument_id] += DAY.pack(
             day.trading_day, offset, len(traded), period, over_ns, day.pre_settlement, day.lower_limit, day.upper_limit,
             day.settlement, day.close, day.volume, day.open_interest,
@@ -194,9 +197,14 @@ class BarWriter:
             figures = zip(self._column(name, "open_interest"), self._column(name, "volume"), strict=True)
             for day, activity in zip(self._column(name, "trading_day"), figures, strict=True):
                 days[day][place] = activity
-        sequence = bar_mains.follow(months, days, named)
+        first_day = min(days)
+        opening = {
+            place: self._openings.get((months[place].contract.instrument_id, first_day), whole_day)
+            for place, whole_day in days[first_day].items()
+        }
+        sequence = bar_mains.follow(months, days, opening, named)
         if not sequence:
-            index.mains[product] = bar_mains.choose(months, days)
+            index.mains[product] = bar_mains.choose(months, days, opening)
             return sequence
         mains = index.mains[product] = [(0, months[sequence[min(sequence)]].contract.instrument_id)]
         for (last_day, old), (day, new) in pairwise(sequence.items()):

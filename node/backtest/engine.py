@@ -67,6 +67,9 @@ class Engine(BacktestHost):
             AdvanceClock(),
         ):
             exchange.require(self.costs.applied_to(command) if isinstance(command, Terms) else command)
+        for name in market.index.mains:
+            if main := machine.instruments.get(name):
+                main.venue.rolls[main.terms.product] = [(0, name)]
         self.account = exchange.open_account(cash_units)
         self.feeds = {name: Feed(machine.instruments[name]) for name in sorted(machine.instruments)}
         for name, rows in market.history():

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from node.backtest import bar_store, cache
+from node.backtest import bar_store, cache, tick_mains
 from node.backtest.bar_writer import BarWriter
 from node.backtest.generated import Generated
 from node.backtest.tape import Columns, Tape, columns_of
@@ -93,6 +93,7 @@ class Index(msgspec.Struct):
     warnings: list[str] = []
     first_day: int = 0  # of the played files; `bars` may have earlier days of history
     negative_days: dict[str, list[int]] = {}  # by contract: the days with bars that were left out for negative prices
+    mains: list[str] = []  # on ticks, the main contracts that the history has chosen
 
 
 class Choice(NamedTuple):
@@ -454,6 +455,7 @@ def _read(data: Data, recording: Recording, name: str, stack: ExitStack, progres
             "The files' bars are counted in trading time, so the strategy's bars, which follow the clock, differ "
             "from them. Export bars of 15 minutes or less."
         )
+    writer.index.mains = tick_mains.after_history([day for _, day in past], days)
     writer.finish(name, days, recording.snapshots, progress)
 
 

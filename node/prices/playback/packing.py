@@ -50,6 +50,7 @@ class Packer:
         self._save = save
         self._configured = configured
         self._terms: dict[str, ListInstrument] = {}
+        self._first_interest: dict[str, int] = {}  # each contract's first open interest
         self._schedules: list[SetSchedule] = []
         self._days: list[PlannedDay] = []
         self._parts: list[Part] = []
@@ -106,6 +107,8 @@ class Packer:
                 )
                 if target.instrument_id not in self._terms:
                     self._list(day, day.pre_settlement or day.open or seen[0], prices[name], trading_day)
+                    interests = (row.open_interest for row in found if row.open_interest)
+                    self._first_interest[target.instrument_id] = next(interests, 0)
                 for row, snapshot in zip(found, commands_of(found, day.depth, target), strict=True):
                     moments.setdefault(row.time_ns, []).append(snapshot)
             played_ns = self._parts[-1].last_ns if self._parts else 0
@@ -171,13 +174,29 @@ class Packer:
         if batch:
             self._history.append(self._write(files.encode(batch)))
 
+    def _in_listing_order(self) -> list[ListInstrument]:
+        """Return the terms with each product's main contract first, because the exchange starts with that month.
+
+        That is the month whose first open interest is the largest, among those of the product's first day.
+        """
+        products: dict[str, list[ListInstrument]] = {}
+        for terms in self._terms.values():
+            products.setdefault(_product_of(terms), []).append(terms)
+
+        def rank(terms: ListInstrument) -> tuple[int, int]:
+            return -terms.listing_day, self._first_interest[terms.instrument_id]
+
+        for months in products.values():
+            months.insert(0, months.pop(months.index(max(months, key=rank))))
+        return [products[_product_of(terms)].pop(0) for terms in self._terms.values()]
+
     def finish(self, name: str, *, recorded_time: bool) -> str:
         """Write the recording's manifest and return its SHA-256, which identifies the recording. Raises
         OperatorError.
         """
         if not self._parts:
             raise OperatorError(f"{name} has no quotes or trades to play; `qaexchange market inspect` shows why")
-        terms = list(self._terms.values())
+        terms = self._in_listing_order()
         if not recorded_time:  # the exchange keeps its own dates, so the recording's sessions and limits do not apply
             terms = [
                 replace(one, calendar="", listing_day=0, expiry_day=0, limit_up_rate=0, limit_down_rate=0)
@@ -218,6 +237,10 @@ def commands_of(snapshots: Sequence[Snapshot], depth: int, target: Target) -> li
         )
         for row in snapshots
     ]
+
+
+def _product_of(terms: ListInstrument) -> str:
+    return f"{terms.instrument_id.partition('.')[0]}.{terms.product}"
 
 
 def _weekday_from(day: int) -> int:

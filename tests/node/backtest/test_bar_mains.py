@@ -42,6 +42,6 @@ def test_both_choose_alike_on_random_days(largest):
             for month in terms
         ]
         expected = main_contracts.rolls(contracts)
-        assert bar_mains.choose(months, days) == expected, seed
+        assert bar_mains.choose(months, days, {0: (0, 0)}) == expected, seed
         rolls += len(expected) - 1
     assert rolls > 60
