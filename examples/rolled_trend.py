@@ -18,5 +18,3 @@ class RolledTrend(Strategy):
             if len(closes) == self.window and side * self.position(product) <= 0:
                 lots = self.money // (bar.close * self.contract(product).volume_multiple)
                 self.target(product, side * lots)
-            else:
-                self.target(product, self.position(product))

@@ -80,6 +80,52 @@ def annual_return():
     return round(backtest(Holder, ticks(RISING, RISING, [7_050, 7_050])).statistics.annual_return, 3)
 
 
+def added_lot():
+    class Adding(Strategy):
+        def on_start(self):
+            self.target("AP101", 1)
+
+        def on_fill(self, fill):
+            if fill.price > 7_010:
+                self.submit("AP101", "BUY", "OPEN", 1, 7_005)
+
+    return fills(Adding, ticks(RISING[::-1]))
+
+
+def two_months(*far_interest):
+    """Return a daily bar of two months for each open interest of the later one. The nearer one has 100 lots."""
+    rows = []
+    for number, interest in enumerate(far_interest):
+        for month, price, lots in (("rb2409", 3_000, 100), ("rb2501", 3_100, interest)):
+            rows.append((month, f"2024-08-{12 + number}", price, price + 9, price - 9, price, lots, lots))
+    titles = ["symbol", "date", "open", "high", "low", "close", "volume", "open_interest"]
+    return pl.DataFrame(rows, titles, orient="row")
+
+
+def kept_id():
+    class Keeper(Strategy):
+        instruments = ("rb",)
+
+        def on_start(self):
+            self.symbol = self.instruments[0]
+
+        def on_bar(self, bar):
+            if not self.position(self.symbol):
+                self.submit(self.symbol, "BUY", "OPEN", 1)
+
+    return fills(Keeper, two_months(50, 50, 900, 900, 900))
+
+
+def first_month():
+    class Holder(Strategy):
+        instruments = ("rb",)
+
+        def on_start(self):
+            self.target("rb", 1)
+
+    return fills(Holder, two_months(900, 900))
+
+
 if __name__ == "__main__":
-    for run in (entry_stop, take_profit, opening_price, no_volume, annual_return):
+    for run in (entry_stop, take_profit, opening_price, no_volume, annual_return, added_lot, kept_id, first_month):
         print(run.__name__, run())

@@ -83,7 +83,7 @@ INTENDED = (
 
 class ChangedRule(NamedTuple):
     run: Callable[[], object]
-    before: object  # what 0.19.0 printed
+    before: object  # what the last release with the old rule printed
     now: object
     reason: str
 
@@ -119,6 +119,24 @@ CHANGED_RULES = (
         before=0.501,
         now=0.802,
         reason="The annual return counts by dates. These three days are 3/365 of a year, and no longer 3/252.",
+    ),
+    ChangedRule(
+        run=changed_backtests.added_lot,
+        before=["BUY 7012", "BUY 7005", "SELL 7004"],
+        now=["BUY 7012", "BUY 7005"],
+        reason="A target does not close the lots that the strategy's own order has added.",
+    ),
+    ChangedRule(
+        run=changed_backtests.kept_id,
+        before=["BUY 3000", "BUY 3000", "SELL 3000", "BUY 3100"],
+        now=["BUY 3000", "SELL 3000", "BUY 3100"],
+        reason="After a roll, the id of a former main contract means the current one in every method.",
+    ),
+    ChangedRule(
+        run=changed_backtests.first_month,
+        before=["BUY 3000", "SELL 3000", "BUY 3100"],
+        now=["BUY 3100"],
+        reason="A product starts in the month with the largest open interest, and not in the nearest one.",
     ),
 )
 

@@ -55,7 +55,7 @@ def test_a_start_takes_over_the_stops_with_or_without_an_edit(story, name, edit,
 
 def test_other_instruments_and_names_take_over_nothing(tmp_path, monkeypatch):
     market = after("one run", tmp_path, monkeypatch)
-    assert restored(market, trade="ru") == restored(market, "slow", risk=2) == []
+    assert restored(market, trade="SHFE.ru2109") == restored(market, "slow", risk=2) == []
     assert restored(market) == [(2, 90)]
     assert restored(after("a named run", tmp_path / "named", monkeypatch)) == []
 

@@ -89,3 +89,24 @@ def test_a_target_does_not_buy_back_in_the_new_month_what_an_exit_has_closed_dur
     fills = trades(backtest(Leaving, months()))
     assert fills[1] == (10, "2405", -closed, 3500)
     assert sum(lots for _, month, lots, _ in fills if month == "2410") == 2 - closed
+
+
+@pytest.mark.parametrize(("again", "expected"), [(None, 2), (1, 1)])
+def test_only_a_later_target_undoes_the_strategys_own_entry(tmp_path, again, expected):
+    positions = []
+
+    class Adding(Strategy):
+        def on_start(self):
+            self.target("ru", 1)
+
+        def on_tick(self, tick):
+            positions.append(self.position("ru"))
+            if len(positions) == 3:
+                self.submit("ru", "BUY", "OPEN", 1)
+
+        def on_fill(self, fill):
+            if again:
+                self.target("ru", again)
+
+    backtest(Adding, write(tmp_path / "a.csv", [14_000] * 10))
+    assert positions[-1] == expected

@@ -372,3 +372,35 @@ def test_a_continuous_series_is_warned_of_unless_it_names_its_months(tmp_path):
     named = series.with_columns(dominant_id=pl.Series(["RB2405"] * 2 + ["RB2410"] * 2))
     result = backtest(Protected, {"RB88": named})
     assert (result.statistics.profit, "continuous" in repr(result)) == (-result.statistics.fees, False)
+
+
+@pytest.mark.parametrize("on_ticks", [False, True])
+def test_every_method_takes_a_former_main_contract_for_its_product(on_ticks, tmp_path):
+    answers = []
+
+    class Keeper(Strategy):
+        instruments = ("rb",)
+
+        def on_start(self):
+            self.kept = self.instruments[0]
+            self.target(self.kept, 2)
+
+        def on_tick(self, tick):
+            if tick.time.day != 14 or answers:
+                return
+            orders = [
+                self.submit(self.kept, "BUY", "OPEN", 1, 3_800),
+                self.submit_stop(self.kept, "BUY", "OPEN", 1, 4e3),
+            ]
+            assert {order.instrument_id for order in orders} == {"SHFE.rb2410"}
+            queries = self.position, self.orders, self.book, self.contract, self.main_contract, self.day_prices
+            for name in (self.kept, "rb"):
+                answers.append([*(query(name) for query in queries), self.history(name, 3, "1d")])
+            assert answers[0][:2] == [2, orders]
+            self.cancel_all(self.kept)
+
+        def on_stop(self):
+            answers.append(self.orders())
+
+    backtest(Keeper, tick_file(tmp_path / "a.csv") if on_ticks else months())
+    assert answers == [answers[1], answers[1], []]

@@ -19,6 +19,7 @@ class Strategy:
     Class attributes that hold a number, text or a bool are parameters, which `--set` and `--sweep` change.
     The order calls return at once, and their results arrive in `on_order` and `on_fill`.
     A product code stands for its main contract. When that changes, the position, target and stops move to the new one.
+    The id of a present or former main contract stands for its product, unless `instruments` names that month.
     """
 
     instruments: Sequence[str] = ()  # contracts or product codes; default: all that are played. Full ids once started
@@ -62,9 +63,9 @@ class Strategy:
 
         Each tick sends one immediate-or-cancel order at the opposite best price, which closes before it opens.
         After a rejection, the next attempt for the same target waits a minute. The target ends when a stop triggers, or
-        when it would undo a fill of your own closing order, such as a take profit.
+        when it would undo a fill of your own order, such as a take profit or an added lot.
         """
-        self._trader.target(instrument_id, lots)
+        self._trader.target(self._trader.resolve(instrument_id), lots)
 
     def submit(
         self,
@@ -78,7 +79,7 @@ class Strategy:
         """Submit a limit order. Without a price, it takes up to five levels of the book, and the rest is cancelled.
         `terms` are further fields of `NewOrder`, such as `time_condition="IOC"`.
         """
-        return self._trader.submit(instrument_id, direction, offset, volume, price, terms)
+        return self._trader.submit(self._trader.resolve(instrument_id), direction, offset, volume, price, terms)
 
     def submit_stop(self, instrument_id: str, direction: Direction, offset: Offset, volume: int, price: float) -> Order:
         """Buy once the last price has risen to `price`, or sell once it has fallen to it. `modify` and `cancel` work on
@@ -88,7 +89,7 @@ class Strategy:
         stop closes at most the lots that you hold, of any day, and cancels the orders that reserve them. A live run
         saves its closing stops, and restores them before its next `on_start`.
         """
-        return self._trader.submit_stop(instrument_id, direction, offset, volume, price)
+        return self._trader.submit_stop(self._trader.resolve(instrument_id), direction, offset, volume, price)
 
     def modify(self, order: Order, price: float | None = None, volume: int | None = None) -> None:
         """Change the price or total volume of an order. Nothing happens if it ends before the request arrives."""
@@ -107,11 +108,11 @@ class Strategy:
 
     def orders(self, instrument_id: str | None = None) -> list[Order]:
         """List the pending and live orders, oldest first, and then the waiting stops."""
-        return self._trader.orders(instrument_id)
+        return self._trader.orders(instrument_id and self._trader.resolve(instrument_id))
 
     def position(self, instrument_id: str) -> int:
         """Return the long lots minus the short lots. For a product, a roll in progress counts as done."""
-        return self._trader.position(instrument_id)
+        return self._trader.position(self._trader.resolve(instrument_id))
 
     def history(
         self,
@@ -127,24 +128,25 @@ class Strategy:
         and the gap at each roll is removed by a "difference" or a "ratio", or stays "raw".
         """
         if self._trader.history_end_ns:
-            return self._trader.warm_up(instrument_id, count, period, adjust)
-        return self._trader.history(instrument_id, count, period, adjust)
+            return self._trader.warm_up(self._trader.resolve(instrument_id), count, period, adjust)
+        return self._trader.history(self._trader.resolve(instrument_id), count, period, adjust)
 
     def book(self, instrument_id: str, depth: int = 5) -> Book:
         """Return the order book, including your own orders."""
-        return self._trader.book(instrument_id, depth)
+        return self._trader.book(self._trader.resolve(instrument_id), depth)
 
     def contract(self, instrument_id: str) -> Contract:
         """Return a contract's tick size, multiplier and largest order."""
-        return self._trader.watch(instrument_id).contract
+        return self._trader.watch(self._trader.resolve(instrument_id)).contract
 
     def main_contract(self, instrument_id: str) -> str:
         """Return the id of the month that a product or a series stands for now. All methods accept it."""
-        return self._trader.watch(instrument_id).month
+        return self._trader.watch(self._trader.resolve(instrument_id)).month
 
     def day_prices(self, instrument_id: str) -> DayPrices:
         """Return today's opening price and price limits, and the previous close and settlement price."""
-        return self._trader.host.day_prices(self._trader.watch(instrument_id).contract.instrument_id)
+        watch = self._trader.watch(self._trader.resolve(instrument_id))
+        return self._trader.host.day_prices(watch.contract.instrument_id)
 
     def funds(self) -> Funds:
         """Return the account's balance, available money and margin."""

@@ -35,8 +35,12 @@ class Holdings:
 
     def has_orders(self, strategies: Collection[str]) -> bool:
         """Return True if the account has a live order with one of these marks."""
-        marks = (parse(order.client_order_id or "") for order in self._reader.live_orders())
-        return any(mark is not None and mark.strategy in strategies for mark in marks)
+        return bool(self.ordered_contracts(strategies))
+
+    def ordered_contracts(self, strategies: Collection[str]) -> set[str]:
+        """Return the contracts, of any product, in which the account has a live order with one of these marks."""
+        marked = ((order, parse(order.client_order_id or "")) for order in self._reader.live_orders())
+        return {order.instrument_id for order, mark in marked if mark is not None and mark.strategy in strategies}
 
     def still_has(self, sides: Iterable[Side], since: Bookmark) -> bool:
         """Return True if one of these saved sides still has its lots. During a roll, they may be in another month."""

@@ -1,6 +1,6 @@
 """The warning about an idle run whose lots are still held.
 
-That run has another name or other instruments, so a start only prints the options that resume it.
+That run has another name or none of this run's instruments, so a start only prints the options that resume it.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ import signal
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date, timedelta
 from functools import partial
@@ -31,6 +31,7 @@ from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.holdings import Holdings
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
+from qaexchange.strategy.instrument_edits import InstrumentEdits
 from qaexchange.strategy.listener import Listener
 from qaexchange.strategy.marks import Marks
 from qaexchange.strategy.products import evening_ns
@@ -94,8 +95,8 @@ def run(
     end. Without `roll`, a product stays in the month that holds its lots, or else in the main contract at the start.
     `adjust` is "difference" or "ratio", and removes the gaps at rolls from the prices that a vn.py template sees.
     `period`, such as "1d", is the length of the bars. A vn.py template then gets the exchange's bars instead of ticks.
-    A run keeps its stops, orders and a template's variables when its parameters change. A `name` keeps apart several
-    runs of one class and set of instruments.
+    A run keeps its stops, orders and a template's variables when its parameters or instruments change. A `name` keeps
+    apart several runs of one class whose instruments overlap.
     Raises StrategyError, ClientError, or whatever the strategy raises.
     """
     if not (isinstance(name, str) and name.isprintable() and len(name) <= NAME_LENGTH_MAX):
@@ -265,14 +266,14 @@ class Live:
 
     def _left_on_exchange(self, account_id: str, strategies: set[str], *, or_untraced: bool) -> str:
         """Describe what the run has in an account. Only a template saves its lots, and a file may be lost."""
-        holdings = self._holdings(account_id)
+        holdings = self._holdings(account_id, self._trader.watches)
         if holdings.has_orders(strategies):
             return "still has live orders"
         return "may still hold lots" if own_account.may_hold_lots(holdings, strategies, or_untraced) else ""
 
-    def _holdings(self, account_id: str) -> Holdings:
+    def _holdings(self, account_id: str, contracts: Iterable[str]) -> Holdings:
         positions = partial(self._ask, self._client.positions, account_id)
-        return Holdings(self._account_reader(account_id), positions, self._trader.watches)
+        return Holdings(self._account_reader(account_id), positions, contracts)
 
     def restore_stops(self, owner: StopOwner) -> None:
         self.stops.restore(owner)
@@ -307,11 +308,15 @@ class Live:
 
     def _read_file(self, *, is_account_chosen: bool) -> None:
         """Read the strategy's saved state. Raises StrategyError if it must not start, and then changes nothing."""
-        holdings = self._holdings(self.account_id)
-        takeover.choose(self._file, self.marks, holdings)
-        saved = self._file.read()
+        holdings = self._holdings(self.account_id, self._trader.watches)
+        edits = InstrumentEdits(self._file, self.marks, partial(self._holdings, self.account_id))
+        if not edits.take_over():
+            takeover.choose(self._file, self.marks, holdings)
+            edits.take_over_unnamed()
+        self._file.read()
+        edits.fit(self._trader)
         if not is_account_chosen:
-            own_account.refuse_manual_lots(self.account_id, holdings, saved)
+            own_account.refuse_manual_lots(self.account_id, holdings, self._file.content)
 
     def _run_on_stop(self) -> None:
         self._exit_wait_s = ON_STOP_WAIT_S
@@ -364,27 +369,30 @@ class Live:
             )
         earlier = self._read_earlier_run()
         if self._is_template:  # it has forgotten their ids
-            for order_id in earlier:
-                self._trader.log(f"cancelling order {order_id} of an earlier run")
-                self._cancel(order_id)
+            self._cancel_earlier(earlier)
         while self._new_trades(complete=False):  # they precede this run
             pass
+        self.stops.follow_products()
         trader = self._trader
         due = DueBars(trader, self._client, self._ask, self._ticks_since)
         self._find_first_bars(due)  # the market may open during `on_start`
         self._advanced_at = time.monotonic()
         trader.history_end_ns = due.history_end_ns
         self._inherit(earlier)
-        if not self._is_template:  # its adapter does that once `pos` is known
-            watched = len(trader.watches)
+        if not self._is_template:  # its adapter restores the stops once `pos` is known
+            self._cancel_earlier(order_id for order_id in earlier if order_id not in trader.placed)
             self.stops.restore()
-            if len(trader.watches) > watched:  # a stop has added its product's main contract
-                self._inherit(earlier)
         trader.start()
         trader.history_end_ns = None
         self._find_first_bars(due)  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
+
+    def _cancel_earlier(self, order_ids: Iterable[str]) -> None:
+        """Cancel orders of an earlier run that this one cannot follow, such as those in a former main contract."""
+        for order_id in order_ids:
+            self._trader.log(f"cancelling order {order_id} of an earlier run")
+            self._cancel(order_id)
 
     def _read_earlier_run(self) -> list[str]:
         """Return the ids of the strategy's live orders."""
@@ -396,7 +404,9 @@ class Live:
         order_ids = self.reader.own_order_ids()
         if marks.predecessors:
             marks.inherited_ids.update(order_ids)
-            if marks.name and (order_ids or not saved.is_empty):
+            if marks.former_instruments:
+                self._trader.log(f"taking over the idle run in {', '.join(marks.former_instruments)}")
+            elif marks.name and (order_ids or not saved.is_empty):
                 self._trader.log(
                     f"{marks.name} takes over the unnamed run with the same parameters, "
                     "as far as what that run saved still fits the account"
@@ -414,7 +424,7 @@ class Live:
         trader.adopt(self._orders())
         self.inherited = [trader.placed[order_id] for order_id in order_ids if order_id in trader.placed]
         self._own.update(self.inherited)
-        trader.exits.update(order for order in self.inherited if order.offset != "OPEN")
+        trader.submitted.update(self.inherited)
 
     def _find_first_bars(self, due: DueBars) -> None:
         trader = self._trader

@@ -59,16 +59,19 @@ class Marks:
         self, class_name: str, parameters: Mapping[str, Any], instruments: Iterable[str], name: str = ""
     ) -> None:
         self._class_name = class_name
-        self._instruments = sorted(instruments)
+        self.instruments = sorted(instruments)
         self._values = dict(parameters)
-        self._digest = _digest(class_name, name, self._instruments)
+        self._digest = _digest(class_name, name, self.instruments)
         self.name = name
         self.parameters = {key: str(value) for key, value in parameters.items()}
-        self.unnamed = _digest(class_name, "", self._instruments)
-        # The unnamed runs that this one takes over, until its first save, and the parameters in the file that it takes
+        self.unnamed = _digest(class_name, "", self.instruments)
+        # The runs that this one takes over, until its first save, and the parameters in the file that it takes
         self.predecessors: set[str] = set()
         self.former_parameters: dict[str, str] | None = None
         self.former = self.unnamed if name else ""  # the mark of the run that it took over, to trace its lots
+        # The instruments and the name of the run that it takes over, if the instruments were edited
+        self.former_instruments: list[str] = []
+        self.former_name = ""
         self.inherited_ids: set[str] = set()  # of the orders that may still have a predecessor's mark
         self.copy = 1  # identical runs at the same time get different numbers, and count as different strategies
         self.run = random_id()[:_DIGITS]
@@ -83,7 +86,7 @@ class Marks:
         values = self._values
         if saved is not None:
             values = {key: _typed(text, values.get(key)) for key, text in saved.items()}
-        return self._with_copy(_digest(self._class_name, sorted(values.items()), self._instruments))
+        return self._with_copy(_digest(self._class_name, sorted(values.items()), self.instruments))
 
     def _with_copy(self, digest: str) -> str:
         return digest if self.copy == 1 else f"{digest}{self.copy}"

@@ -54,6 +54,16 @@ class Product:
             price = today.open or today.pre_close or (after[0].close if after else None)
         return (before[0].close, price) if price else (1, 1)
 
+    def gap_since(self, month: str) -> float:
+        """Return the sum of the price gaps at the rolls since a month was last the main contract."""
+        gap = 0.0
+        for place in range(len(self.rolls) - 1, 0, -1):
+            before, after = self.prices_at(place)
+            gap += after - before
+            if self.rolls[place - 1][1] == month:
+                break
+        return gap
+
     def history(self, count: int, period: str, adjust: str) -> list[Bar]:
         """Return the bars of each day's main contract, with the earlier ones adjusted to today's."""
         roll_ns, name = self.rolls[-1]

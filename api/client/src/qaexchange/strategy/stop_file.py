@@ -23,7 +23,7 @@ HANDOVER_S: Final = 5.0  # a start waits this long for a run of the same strateg
 POLL_S: Final = 0.05
 COPIES_MAX: Final = 1_000
 IS_RUNNING: Final = (
-    "this strategy is already running in this account with other parameters. "
+    "this strategy is already running in this account with other parameters or instruments. "
     "End that run first, or give this one a --name"
 )
 
@@ -52,10 +52,12 @@ class Saved(msgspec.Struct):
     inherited_ids: list[str] = []  # see `Marks`
     former_mark: str = ""  # likewise
     rolling: dict[str, int] = {}  # a native strategy's position in each product whose roll has yet to finish
+    instruments: list[str] = []  # empty in the files of 0.20.0 and earlier
+    mains: dict[str, str] = {}  # the month of each product that rolls only because the strategy has ordered in it
 
     @property
     def is_empty(self) -> bool:
-        return not (self.stops or self.has_orders or self.lots or self.rolling)
+        return not (self.stops or self.has_orders or self.lots or self.rolling or self.mains)
 
 
 def folder() -> Path:
@@ -68,9 +70,9 @@ def folder() -> Path:
 class StopFile:
     """One strategy's file, kept while it has stops, orders or lots. `prefix` names its class, account and exchange.
 
-    A run without a file may take over that of an unnamed run (see `takeover`), and then holds its lock. Its first save
-    deletes that file, so a start that fails earlier loses nothing. A named run always keeps its file, so it takes over
-    only at its first start.
+    A run may take over the file of another (see `takeover` and `instrument_edits`), and then holds its lock. Its first
+    save deletes that file, so a start that fails earlier loses nothing. A named run always keeps its file, so it takes
+    over an unnamed run only at its first start.
     """
 
     def __init__(self, prefix: str, marks: Marks, log: Callable[[str], None], files: SyncedFiles) -> None:
@@ -166,6 +168,10 @@ class StopFile:
                 time.sleep(POLL_S)
         return True
 
+    def lock_after_exit(self, mark: str) -> bool:
+        """Like `lock`, but wait for a run that may be exiting."""
+        return self.lock(mark, time.monotonic() + HANDOVER_S)
+
     def _unlock(self, marks: set[str]) -> None:
         for mark in marks:
             run_lock.release(self._lock_path, self.path_of(mark).name)
@@ -176,6 +182,10 @@ class StopFile:
         self._taken_path = self.path_of(mark)
         self._marks.predecessors.add(mark)
         self._marks.former = mark
+
+    @property
+    def is_taking_over(self) -> bool:
+        return self._taken_path is not None
 
     def _end_takeover(self) -> None:
         marks = self._marks

@@ -68,10 +68,50 @@ class StopKeeper:
             inherited_ids=sorted(marks.inherited_ids),
             former_mark=marks.former,
             rolling=self._owner.rolling_positions(),
+            instruments=marks.instruments,
+            mains=self._mains_to_save(),
         )
         self._file.write(saved)
 
+    def _mains_to_save(self) -> dict[str, str]:
+        """Return the month of each product in use whose rolls the next run cannot tell from its `instruments`."""
+        mains = {}
+        for key, product in self._trader.products.items():
+            watch = next((old for old in product.former if old.carry), product.main)
+            is_in_use = watch.position or watch.carry or self._host.has_orders
+            if product.traded and is_in_use and (watch.named or not product.code):
+                mains[key] = watch.contract.instrument_id
+        return mains
+
     # Restoring
+
+    def follow_products(self) -> None:
+        """Watch the products that the last run has traded, and the former main contracts that still hold lots."""
+        trader = self._trader
+        saved_months = self._saved_months()
+        for key in saved_months:
+            trader.watch(key)
+        for key, product in trader.products.items():
+            for _, month in product.rolls[:-1]:
+                if month in trader.watches and trader.watches[month].named:
+                    must_roll = month == saved_months.get(key)
+                else:
+                    must_roll = bool(self._lots[month, "SELL"] or self._lots[month, "BUY"])
+                if must_roll:
+                    trader.add_former(product, month)
+        for name, watch in trader.watches.items():
+            watch.position = self._lots[name, "SELL"] - self._lots[name, "BUY"]
+
+    def _saved_months(self) -> dict[str, str]:
+        saved = self._file.content
+        return {stop.product: stop.instrument_id for stop in saved.stops if stop.product} | saved.mains
+
+    def _resume_rolls(self) -> None:
+        """Let the products roll without waiting for the strategy's first order, which may never come."""
+        saved_months = self._saved_months()
+        for key, product in self._trader.products.items():
+            if key in saved_months or (product.code and not product.main.named):
+                self._trader.traded(key)
 
     def restore(self, owner: StopOwner | None = None) -> None:
         """Place the saved stops whose lots are still held, and print what became of each."""
@@ -80,6 +120,7 @@ class StopKeeper:
             self._trimmer = StopTrimmer(self._host, self._trader, owner, self._held)
         saved = self._file.content
         self._warn_of_unfinished_rolls(saved.rolling)
+        self._resume_rolls()
         if saved.stops or saved.has_orders:
             trades = self._host.reader.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
@@ -93,8 +134,6 @@ class StopKeeper:
         emptied = emptied_sides(self._lots, trades)
         fired = self._fired_lots(stops, trades)
         for saved in stops:
-            if saved.product and saved.product not in self._trader.products:
-                self._follow(saved.product)
             stop = Order(saved.instrument_id, saved.direction, saved.offset, saved.volume, saved.price)
             stop.status = "Waiting"
             side = side_of(stop)
@@ -111,12 +150,6 @@ class StopKeeper:
             else:
                 stop.volume -= traded
                 self._place(stop, saved)
-
-    def _follow(self, product: str) -> None:
-        """Watch the main contract of a product, of which the strategy's `instruments` name only a month."""
-        self._trader.watch(product)
-        for name, watch in self._trader.watches.items():
-            watch.position = self._lots[name, "SELL"] - self._lots[name, "BUY"]
 
     def _fired_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
         """Count the lots that triggered stops have closed between the last save and the end of their run."""
@@ -144,8 +177,7 @@ class StopKeeper:
         if product is not None:
             trader.traded(saved.product or stop.instrument_id)  # starts a roll that is due
             if product.traded and watch in product.former:
-                before, after = product.prices_at(len(product.rolls) - 1)
-                stop.price = round(saved.price + after - before, 4)
+                stop.price = round(saved.price + product.gap_since(stop.instrument_id), 4)
                 stop.instrument_id = product.main.contract.instrument_id
         needed = self._trimmer.needed_lots(side_of(stop))
         if not needed:

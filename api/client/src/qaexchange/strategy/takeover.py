@@ -37,7 +37,7 @@ def _old_run(file: StopFile, marks: Marks, holdings: Holdings) -> str | None:
     unfinished = {}
     for mark, saved in file.others().items():
         is_same_strategy = mark in (marks.by_parameters(), marks.by_parameters(saved.parameters))
-        if is_same_strategy and _is_unfinished(mark, saved, holdings):
+        if is_same_strategy and is_unfinished(mark, saved, holdings):
             unfinished[mark] = saved
     if marks.by_parameters() in unfinished:
         return marks.by_parameters()
@@ -46,10 +46,11 @@ def _old_run(file: StopFile, marks: Marks, holdings: Holdings) -> str | None:
     return next(iter(unfinished), None)
 
 
-def _is_unfinished(mark: str, saved: Saved, holdings: Holdings) -> bool:
+def is_unfinished(mark: str, saved: Saved, holdings: Holdings) -> bool:
+    """Return True if the account still has lots or orders of a saved run."""
     if saved.has_orders and holdings.has_orders({mark}):
         return True
-    if (saved.has_orders or saved.rolling) and holdings.lots:  # those orders may have filled since
+    if (saved.has_orders or saved.rolling or saved.mains) and holdings.lots:  # those orders may have filled since
         return True
     return holdings.still_has(idle_runs.saved_lots(saved), saved.bookmark)
 
@@ -66,7 +67,7 @@ def _check_not_second(file: StopFile, twin: str, marks: Marks, holdings: Holding
     """Raise StrategyError if these parameters had their own unfinished run, which the unnamed run would replace."""
     own_saved = file.peek(marks.strategy)
     saved = file.peek(twin)
-    if own_saved and saved and own_saved.former_mark != twin and _is_unfinished(twin, saved, holdings):
+    if own_saved and saved and own_saved.former_mark != twin and is_unfinished(twin, saved, holdings):
         raise StrategyError(
             "this strategy has two runs with lots or orders in this account. "
             f"Give this one a --name to resume it, or delete {file.path_of(twin)}"

@@ -87,7 +87,7 @@ class Trader:
         self._codes: dict[str, Product] = {}  # the names that stand for a product
         self._mains: dict[Watch, Product] = {}  # the contracts that are watched only for a product
         self._alive: dict[Order, bool] = {}  # also the pending ones; True once a cancel was sent
-        self.exits: set[Order] = set()  # the live closing orders that the strategy itself has submitted
+        self.submitted: set[Order] = set()  # the live orders of the strategy itself, not of its targets, stops or rolls
         self.stops = Stops(self)
         self._held_ticks = HeldTicks(self)
         self.rolling = Rolling(self)
@@ -132,14 +132,23 @@ class Trader:
         if (key := product_key(contract)) not in self.products:
             rolls = self.host.rolls(key)
             product = self.products[key] = Product(self.host, key, rolls, self._add(self.host.contract(rolls[-1][1])))
+            if not product.main.named:
+                self._mains[product.main] = product
             for _, name in rolls[-2:-1]:  # the roll may have come between two runs
                 if name not in self.watches and any(self.host.lots(name, True) + self.host.lots(name, False)):
-                    product.former.append(self._add(self.host.contract(name)))
-            self._mains |= {watch: product for watch in (product.main, *product.former) if not watch.named}
+                    self.add_former(product, name)
         product = self.products[key]
-        for name in (code, contract.product):
+        for name in (code, contract.product, key):
             self._codes[name], self._names[name] = product, product.main
         return product
+
+    def add_former(self, product: Product, month: str) -> None:
+        """Watch a former main contract whose lots have yet to roll."""
+        watch = self.watches.get(month) or self._add(self.host.contract(month))
+        if watch is not product.main and watch not in product.former:
+            product.former.append(watch)
+        if not watch.named:
+            self._mains[watch] = product
 
     def _list_instruments(self) -> None:
         self.strategy.instruments = list(dict.fromkeys(self._names[one].contract.instrument_id for one in self._given))
@@ -350,8 +359,8 @@ class Trader:
                 watch.expired, watch.carry = watch.expired - lots, 0
             elif watch.carry and watch.order is not None and watch.order.order_id == fill.order_id:
                 watch.carry = watch.carry - lots if 0 < lots / watch.carry < 1 else 0  # a target may go elsewhere
-            if self.exits:
-                self._end_target_after_exit(watch, fill, lots)
+            if self.submitted:
+                self._end_opposed_target(watch, fill, lots)
         if self._moves:
             changes = [*changes, *self.rolling.release(changes)]
         changed = list(filter(None, map(self._update, changes)))
@@ -377,14 +386,14 @@ class Trader:
         if self._held_ticks.stop_orders:
             self._held_ticks.release()
 
-    def _end_target_after_exit(self, watch: Watch, fill: Fill, lots: int) -> None:
-        """End a target that would undo the fill of the strategy's own closing order, such as a take profit."""
+    def _end_opposed_target(self, watch: Watch, fill: Fill, lots: int) -> None:
+        """End a target that would undo the fill of the strategy's own order, such as a take profit."""
         if watch in self._moves:  # the target has moved to the new month already
             watch = self._moves[watch].new
         if watch.target is None:
             return
         missing = watch.target - watch.position - watch.carry
-        if missing * lots < 0 and any(order.order_id == fill.order_id for order in self.exits):
+        if missing * lots < 0 and any(order.order_id == fill.order_id for order in self.submitted):
             watch.target = None
 
     def reject(self, order: Order, reason: str) -> None:
@@ -401,11 +410,19 @@ class Trader:
             self.placed[order.order_id] = order
         else:
             self._alive.pop(order, None)
-            self.exits.discard(order)
+            self.submitted.discard(order)
             self.placed.pop(order.order_id, None)
         return order
 
     # Called by the strategy
+
+    def resolve(self, name: str) -> str:
+        """Return the product for the id of a present or former main contract, unless the strategy's `instruments` name
+        that month. Return any other name as it is.
+        """
+        watch = self._names.get(name)
+        product = self._mains.get(watch) if watch else None
+        return product.key if product else name
 
     def watch(self, name: str) -> Watch:
         if name not in self._names:
@@ -430,11 +447,6 @@ class Trader:
                 self._move(product, old)
         return watch
 
-    def _current(self, name: str) -> Watch:
-        """Like `traded`, but a former main contract, whose id the strategy may have kept, means the current one."""
-        watch = self.traded(name)
-        return self._mains[watch].main if watch in self._mains else watch
-
     def position(self, name: str) -> int:
         watch = self.watch(name)
         if name not in self._codes:
@@ -447,8 +459,10 @@ class Trader:
     def orders(self, name: str | None) -> list[Order]:
         if name is None:
             return [*self._alive, *self.stops.waiting]
-        name = self.watch(name).contract.instrument_id
-        return [order for order in (*self._alive, *self.stops.waiting) if order.instrument_id == name]
+        months = [self.watch(name).contract.instrument_id]
+        if name in self._codes:  # during a roll, an exit may be in the old month
+            months += (old.contract.instrument_id for old in self._codes[name].former if not old.named)
+        return [order for order in (*self._alive, *self.stops.waiting) if order.instrument_id in months]
 
     def history(self, name: str, count: int, period: str | None, adjust: str | None = None) -> list[Bar]:
         period, watch = period or self.strategy.period, self.watch(name)
@@ -516,15 +530,15 @@ class Trader:
         self._alive[order] = False
         if may_shrink and price is None:  # targets and rolls give a price
             self._held_ticks.stop_orders[order] = ordered
-        elif not may_shrink and offset != "OPEN":
-            self.exits.add(order)
+        elif not may_shrink:
+            self.submitted.add(order)
         return order
 
     def submit_stop(self, name: str, direction: Direction, offset: Offset, volume: int, price: float) -> Order:
         for field, value, allowed in (("direction", direction, _DIRECTIONS), ("offset", offset, _OFFSETS)):
             if value not in allowed:
                 raise ValueError(f"{field} is {value!r}; it must be one of {', '.join(allowed)}")
-        volume, price, watch = _within("volume", volume, STOP_LOTS_MAX), float(_exact(price)), self._current(name)
+        volume, price, watch = _within("volume", volume, STOP_LOTS_MAX), float(_exact(price)), self.traded(name)
         stop = Order(watch.contract.instrument_id, direction, offset, volume, price, status="Waiting")
         self._count_request()
         self.stops.add(watch, stop)
@@ -567,7 +581,7 @@ class Trader:
     def target(self, name: str, lots: int | None) -> None:
         if (known := self._names.get(name)) and type(lots) is int and lots == known.target == known.position:
             return  # most strategies repeat their target at every bar
-        watch, target = self._current(name), None if lots is None else _whole("lots", lots)
+        watch, target = self.traded(name), None if lots is None else _whole("lots", lots)
         if watch.ignores_targets:
             return
         watch.target = target

@@ -139,18 +139,21 @@ class _Engine:
 
     def initialize(self) -> None:
         template = self.template
-        self.variables.load(lambda values, leg: values["pos_data"].get(leg.vt_symbol, 0))
+        self.variables.load(lambda values, leg: values["pos_data"].get(leg.vt_symbol))
         template.on_init()
         self.variables.apply_edit()
         template.inited = True
-        for name, leg in self.legs.items():
-            if leg.watch.position and not self.variables.saved:  # a target of 0 would close these lots at once
-                template.pos_data[name] = template.target_data[name] = leg.watch.position
         for name, value in self.variables.saved.items():
             if isinstance(own := getattr(template, name, None), dict) and isinstance(value, dict):
                 own.update(value)  # it may be a defaultdict
             else:
                 setattr(template, name, value)
+        for lots_by_symbol in (template.pos_data, template.target_data):
+            for name in self.variables.saved.get("pos_data", {}).keys() - self.legs.keys():  # an edit has removed it
+                lots_by_symbol.pop(name, None)
+        for leg in self.variables.new_legs:
+            if leg.watch.position:  # a target of 0 would close these lots at once
+                template.pos_data[leg.vt_symbol] = template.target_data[leg.vt_symbol] = leg.watch.position
         for name, leg in self.legs.items():
             lots = self.variables.missed_lots[leg]
             if not lots:

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from string import digits
 from types import CodeType
 from typing import Any
 
@@ -18,11 +19,14 @@ import msgspec
 from vnpy.trader.utility import get_folder_path
 
 from qaexchange.strategy.bookmarks import Bookmark
+from qaexchange.strategy.instrument_edits import overlaps
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.records import StrategyError, time_of
 from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.strategy.trader import Trader
 from qaexchange.vnpy.legs import Leg, Scale
+
+LotsOf = Callable[[dict[str, Any], Leg], float | None]
 
 
 class _SavedLeg(msgspec.Struct):
@@ -31,6 +35,7 @@ class _SavedLeg(msgspec.Struct):
     scaled_ns: int = 0
     closed: int | None = None  # see `Leg.roll_progress`; None in the files of 0.18.0 and earlier
     arrived: int = 0  # likewise
+    key: str = ""  # the leg's; empty in the files of 0.20.0 and earlier
 
 
 class _Position:
@@ -92,16 +97,17 @@ class Variables:
         self._template, self._legs, self._trader = template, legs, legs[0].trader
         self._path: Path | None = None
         self._files: SyncedFiles | None = None
-        self._unnamed_path: Path | None = None  # which this run has taken over; the first save deletes it
+        self._taken_path: Path | None = None  # which this run has taken over; the first save deletes it
         self._written = ""  # the last save, without its time
         self._is_failing = False
         self._parameters: dict[str, Any] = {}  # as the run was started
         self._edited: list[str] = []  # the parameters that had other values at the last save
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
         self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: missed fills, less a roll's closed lots
+        self.new_legs = list(legs)  # those without a saved `pos`, which take the account's position
         self._start = Bookmark(0)
 
-    def load(self, lots_of: Callable[[dict[str, Any], Leg], float]) -> None:
+    def load(self, lots_of: LotsOf) -> None:
         """Read the variables and restore the legs, if they fit the account. `lots_of` finds a leg's `pos` in them."""
         host = self._trader.host
         if not isinstance(host, LiveHost):
@@ -110,7 +116,7 @@ class Variables:
         self._parameters = _storable(self._template.get_parameters())
         self._files = host.files
         self._path = self._path_for(host, host.marks.name)
-        paths = [self._path]
+        paths = list(dict.fromkeys([*self._before_edit(host), self._path]))
         old_runs: list[object] = [host.marks.name] if host.marks.name else []
         if host.marks.predecessors or not host.marks.name:
             paths += self._predecessor(host)
@@ -120,15 +126,34 @@ class Variables:
         afresh = f"to start afresh, delete {' and '.join(map(str, found))}"
         if found:
             self._read(host, found[0], lots_of, afresh)
+        self._report_account_lots()
         if not self.saved:
-            self._report_account_lots()
-        elif found[0] in old_paths:
+            return
+        if found[0] in old_paths:
             self._trader.log(
                 f"restored the variables from {found[0]}, which an earlier release saved on an unknown exchange. "
                 f"They are now kept in {self._path}; to start afresh, delete both files"
             )
         elif found[0] != self._path:
-            self._unnamed_path = found[0]
+            self._taken_path = found[0]
+
+    def _before_edit(self, host: LiveHost) -> list[Path]:
+        """After an edit of the instruments, return the earlier run's newest file that has one of the legs."""
+        marks = host.marks
+        if not marks.former_instruments:
+            return []
+        times = {}
+        for path, saved in self._saved_files(host):
+            with suppress(ValueError, LookupError, TypeError):
+                states = msgspec.convert(saved["legs"], list[_SavedLeg])
+                months = [state.contract for state in states]
+                keys = [state.key or _guess_key(state.contract, marks.instruments) for state in states]
+                runs = marks.former_name, marks.former_name or saved["parameters"]
+                is_same_run = any(path == self._path_for(host, run, own) for run in runs for own in (keys, months))
+                has_leg = overlaps(months, [leg.key for leg in self._legs])
+                if is_same_run and has_leg and overlaps(months, marks.former_instruments):
+                    times[path] = int(saved["time_ns"]), path == self._path
+        return sorted(times, key=times.__getitem__)[-1:]
 
     def _predecessor(self, host: LiveHost) -> list[Path]:
         """Return the file of the unnamed run that this one takes over, if there is one. It belongs to the stops that
@@ -149,26 +174,32 @@ class Variables:
     def _unnamed_files(self, host: LiveHost) -> Iterator[tuple[Path, dict[str, Any]]]:
         """Yield the other files of this strategy without a name, each with the parameters that it was saved with."""
         unnamed = self._path_for(host, "")
-        prefix = f"{self._prefix}{self._template.strategy_name}-{host.account_id}-{host.exchange_id}-"
-        for path in sorted(unnamed.parent.glob("*.json")):
-            if path.name.startswith(prefix) and path != self._path:
-                with suppress(OSError, ValueError, LookupError, TypeError):
-                    parameters = dict(json.loads(host.files.read(path))["parameters"])
-                    if path in (unnamed, self._path_for(host, parameters)):
-                        yield path, parameters
+        for path, saved in self._saved_files(host, without=self._path):
+            with suppress(ValueError, LookupError, TypeError):
+                parameters = dict(saved["parameters"])
+                if path in (unnamed, self._path_for(host, parameters)):
+                    yield path, parameters
 
-    def _path_for(self, host: LiveHost, run: object, *, with_exchange: bool = True) -> Path:
-        """Return the path for a run's name, or for its parameters."""
-        first, *others = self._legs
+    def _saved_files(self, host: LiveHost, without: Path | None = None) -> Iterator[tuple[Path, Any]]:
+        """Yield the readable files of this class in this account, each with its content."""
+        prefix = f"{self._prefix}{self._template.strategy_name}-{host.account_id}-{host.exchange_id}-"
+        for path in sorted(self._path_for(host, "").parent.glob("*.json")):
+            if path.name.startswith(prefix) and path != without:
+                with suppress(OSError, ValueError):
+                    yield path, json.loads(host.files.read(path))
+
+    def _path_for(self, host: LiveHost, run: object, keys: Sequence[str] = (), *, with_exchange: bool = True) -> Path:
+        """Return the path for a run's name, or for its parameters. `keys` replace those of this run's legs."""
+        first, *others = keys or [leg.key for leg in self._legs]
         account = f"{host.account_id}-{host.exchange_id}" if with_exchange else host.account_id
-        setting = repr(run) + first.adapter.adjust + "".join(leg.key for leg in others)
-        name = f"{self._template.strategy_name}-{account}-{first.key}-{zlib.crc32(setting.encode()):08x}"
+        setting = repr(run) + self._legs[0].adapter.adjust + "".join(others)
+        name = f"{self._template.strategy_name}-{account}-{first}-{zlib.crc32(setting.encode()):08x}"
         if host.marks.copy > 1:
             name += f"-{host.marks.copy}"
         return Path(get_folder_path("qaexchange"), f"{self._prefix}{name}.json")
 
     def _report_account_lots(self) -> None:
-        for leg in self._legs:
+        for leg in self.new_legs:
             if leg.watch.position:
                 self._trader.log(
                     f"this run has no saved pos, so it takes the account's position of {leg.watch.position} in "
@@ -204,14 +235,15 @@ class Variables:
                 f"on_init: {', '.join(replaced)}. To let an edit change one of them, remove it from `variables`"
             )
 
-    def _read(self, host: LiveHost, path: Path, lots_of: Callable[[dict[str, Any], Leg], float], afresh: str) -> None:
-        template, legs, trader = self._template, self._legs, self._trader
+    def _read(self, host: LiveHost, path: Path, lots_of: LotsOf, afresh: str) -> None:
+        template, trader = self._template, self._trader
         try:
             saved = json.loads(host.files.read(path))
             values, later = saved["variables"], saved["time_ns"] > trader.host.now_ns()
             states = msgspec.convert(saved.get("legs") or [saved], list[_SavedLeg])  # 0.12.0 had no list
-            pairs = zip(legs, states, strict=True)
-            positions = [_Position(leg, state, float(lots_of(values, leg))) for leg, state in pairs]
+            pairs = self._pair(host, states)
+            lots = {leg: lots_of(values, leg) for leg in pairs}
+            positions = [_Position(leg, state, float(lots[leg] or 0)) for leg, state in pairs.items()]
             bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
             earlier = dict(saved.get("parameters", self._parameters))  # from 0.17.0
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
@@ -229,10 +261,17 @@ class Variables:
         self._edited = [name for name, value in self._parameters.items() if repr(earlier.get(name)) != repr(value)]
         for name in self._edited:
             self.saved.pop(name, None)  # a parameter may be a variable too
-        for leg, state, position in zip(legs, states, positions, strict=True):
+        self.new_legs = [leg for leg in self._legs if host.marks.former_instruments and lots.get(leg) is None]
+        for (leg, state), position in zip(pairs.items(), positions, strict=True):
             leg.scale, leg.scaled_ns = state.scale, state.scaled_ns
             leg.close_gaps()
             self._restore_lots(leg, position)
+
+    def _pair(self, host: LiveHost, states: Sequence[_SavedLeg]) -> dict[Leg, _SavedLeg]:
+        """Return each leg's saved state. A leg that an edit has added has none."""
+        if not host.marks.former_instruments:
+            return dict(zip(self._legs, states, strict=True))
+        return {leg: state for leg in self._legs for state in states if overlaps([state.contract], [leg.key])}
 
     def _replay(self, host: LiveHost, bookmark: Bookmark, positions: Sequence[_Position]) -> None:
         """Add the trades that the template and its rolls have made since a bookmark."""
@@ -278,9 +317,7 @@ class Variables:
             bookmark = Bookmark(fill.time_ns, fill.instrument_id, fill.trade_id)
         saved = {
             "bookmark": msgspec.to_builtins(bookmark),
-            "legs": msgspec.to_builtins(
-                [_SavedLeg(one.holding_month(), one.scale, one.scaled_ns, *one.roll_progress()) for one in self._legs]
-            ),
+            "legs": msgspec.to_builtins([_state_of(leg) for leg in self._legs]),
             "parameters": self._parameters,
             "variables": _storable({name: getattr(self._template, name, None) for name in names}),
         }
@@ -290,9 +327,9 @@ class Variables:
         saved["time_ns"] = self._trader.host.now_ns()
         try:
             self._files.write(self._path, json.dumps(saved).encode(), self._path.with_suffix(".new"))
-            if self._unnamed_path:
-                self._files.delete(self._unnamed_path)
-                self._unnamed_path = None
+            if self._taken_path:
+                self._files.delete(self._taken_path)
+                self._taken_path = None
         except OSError as error:
             if not self._is_failing:
                 self._trader.log(f"warning: cannot save the variables in {self._path}: {error.strerror}")
@@ -300,6 +337,15 @@ class Variables:
             return
         self._written = content
         self._is_failing = False
+
+
+def _state_of(leg: Leg) -> _SavedLeg:
+    return _SavedLeg(leg.holding_month(), leg.scale, leg.scaled_ns, *leg.roll_progress(), key=leg.key)
+
+
+def _guess_key(month: str, instruments: Sequence[str]) -> str:
+    """Return the key of a saved leg that lacks one: its month if this run names that, or else its product."""
+    return month if month in instruments else month.rstrip(digits)
 
 
 def _is_set_only_at_start(kind: type, name: str) -> bool:
