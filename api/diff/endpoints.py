@@ -11,7 +11,7 @@ from api.backend.values import Caller
 from api.diff.codec import ENCODINGS
 from api.diff.session import Session
 from api.diff.shared_state import SharedState, create_shared_state
-from api.errors import Forbidden, Unauthenticated
+from api.errors import Forbidden, Suspended, Unauthenticated
 from api.identity.tickets import ProgramStart, program_start
 from api.services import Services
 from api.sockets.connection import BaseConnection
@@ -27,6 +27,7 @@ class _Handshake(NamedTuple):
 
     caller: Caller | None = None  # None if the token is not accepted
     start: ProgramStart | None = None
+    is_suspended: bool = False  # the token is not accepted now, but may be later
 
     @property
     def user_id(self) -> str:
@@ -42,19 +43,27 @@ async def _serve_session(
     handshake: _Handshake | None,
     _misdirected: bool,
 ) -> None:
-    caller, start = handshake or _Handshake()
-    await Session(shared, connection, caller, market=market, trading=trading, start=start).serve()
+    caller, start, is_suspended = handshake or _Handshake()
+    session = Session(
+        shared, connection, caller, market=market, trading=trading, start=start, is_suspended=is_suspended
+    )
+    await session.serve()
 
 
-async def _authenticate(shared: SharedState, authorization: str, address: str) -> _Handshake:
+async def _authenticate(shared: SharedState, trading: bool, authorization: str, address: str) -> _Handshake:
     """Read a WebSocket handshake's token.
 
     A bad token does not fail the handshake, because the TqSdk client library would retry it forever. The client gets an
-    error notification instead.
+    error notification instead. But if market data needs a token that is only suspended, those retries are what brings
+    the quotes back, so this raises Suspended.
     """
     token = authorization.partition(" ")[2].strip()
     try:
         caller = await authenticate(shared.services.backend, IdentifyTicket(token, address))
+    except Suspended:
+        if not (trading or shared.context.settings.public_market_data):
+            raise
+        return _Handshake(None, program_start(token), is_suspended=True)
     except Unauthenticated, Forbidden:
         caller = None
     return _Handshake(caller, program_start(token))
@@ -69,7 +78,7 @@ def protocols(services: Services) -> dict[str, SocketProtocol[Encoding]]:
         path: SocketProtocol(
             ENCODINGS,
             partial(_serve_session, shared, market, trading),
-            authenticate=partial(_authenticate, shared),
+            authenticate=partial(_authenticate, shared, trading),
             proxied=True,
             outbox_bytes_max=OUTBOX_BYTES_MAX,
             background=shared.run if market and trading else None,

@@ -97,10 +97,12 @@ class Session:
         market: bool,
         trading: bool,
         start: ProgramStart | None = None,
+        is_suspended: bool = False,
     ) -> None:
         """Create the session of one TqSdk client. `caller` is the user identified by the handshake's token, if any.
 
-        `market` and `trading` say whether this endpoint offers market data and trading.
+        `market` and `trading` say whether this endpoint offers market data and trading. `is_suspended` is True
+        if the handshake's token does not work now, but may again.
         """
         self._shared = shared
         self._context = shared.context
@@ -108,6 +110,7 @@ class Session:
         self._connection = connection
         self._handshake_caller = caller
         self._start = start
+        self._has_ended_token = caller is None and start is not None and not is_suspended
         self._trading = trading
         self._trader: LoginResult | None = None
         self._name = shared.context.security.random_bytes(8).hex()
@@ -162,7 +165,7 @@ class Session:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
                 connection.outbox.start(nursery)
-                if self._handshake_caller is None and self._start is not None and self._market is not None:
+                if self._has_ended_token and self._market is not None:
                     self._notices.add(WARNING, 0, RESTART_ADVICE)
                 if self._handshake_caller is not None and self._handshake_caller.key_id:
                     nursery.start_soon(self._close_on_key_expiry, self._handshake_caller)
@@ -360,10 +363,7 @@ class Session:
             if self._backend.ask(OtherSessionCount(user_id, self._name)) >= most:
                 raise ApiError(TOO_MANY_REQUESTS, zh=f"{user_id} 在本节点的连接已达上限 {most} 个")
         except ApiError as error:
-            if error.body.code == OVERLOADED.code:  # clients log in again only on a new connection
-                self._connection.close(closing.OVERLOADED)
-            else:
-                self.notify_error(error.body, "登录失败")
+            self._reject_login(error.body)
             return
         if self._connection.closing:
             return
@@ -383,6 +383,18 @@ class Session:
         self._notices.add(INFO, 0, f"登录成功: {trader.account_id}")
         self._backend.listen(Change(NOTICES, user_id), self)
         self._shared.scheduler.push_soon(self)
+
+    def _reject_login(self, error: ErrorBody) -> None:
+        """Report a failed login. If the same login may succeed later, close the connection, because clients log in
+        again only on a new one.
+        """
+        if error.code == OVERLOADED.code:
+            self._connection.close(closing.OVERLOADED)
+            return
+        self.notify_error(error, "登录失败")
+        if error.retry != "no" or error.details.get("suspended"):
+            self.tell()
+            self._connection.close(closing.NOT_AUTHENTICATED)
 
     def _report_use(self) -> float:
         """Keep the logins of access tokens from idling out, and return the delay until the next report."""

@@ -32,6 +32,7 @@ from api.sockets.timers import Timer
 from consensus.errors import ConsensusError
 from node.exchange import rejects
 from node.exchange.commands import OpenFixSession
+from node.exchange.types import UserStatus
 
 log = logging.getLogger(__name__)
 
@@ -228,7 +229,16 @@ class Session:
 
     def revoked(self, user_id: str) -> None:
         if user_id == self._caller.user_id and not self._backend.ask(IsTokenValid(self._caller)):
-            self._log_out("the credentials were revoked")
+            self._log_out(self._why_access_ended())
+
+    def _why_access_ended(self) -> str:
+        user = self._context.machine.users[self._caller.user_id]
+        key = user.keys.get(self._caller.key_id)
+        if user.status == UserStatus.FROZEN:
+            return "the user is frozen"
+        if key is not None and key.suspension:
+            return "the API key is suspended"
+        return "the credentials were revoked"
 
     def leadership_lost(self) -> None:
         self._is_deposed = True

@@ -210,7 +210,7 @@ class _Attempt:
         if user.status != UserStatus.ACTIVE:
             code, detail = rejects.USER_FROZEN.code, "the password was right, but the user is frozen or deleted"
             await _record(self._services, RecordAccess("login", user.user_id, code, detail), self._origin)
-            details = {"deleted": user.status == UserStatus.DELETED}
+            details = {"deleted": user.status == UserStatus.DELETED, "suspended": user.status == UserStatus.FROZEN}
             raise Refused(rejects.USER_FROZEN, f"user name {user.username!r}", details, zh=user.username)
 
     async def _check_code(self, user: User, code: str, client: str) -> None:

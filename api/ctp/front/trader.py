@@ -39,6 +39,7 @@ from qaexchange import (
 )
 
 QUERIES_MAX: Final = 256  # waiting; the front then stops reading the connection
+SUSPENDED_RETRY_S: Final = 2.0  # between the logins of a running program whose user is frozen
 
 
 class TraderSession(Session):
@@ -99,6 +100,9 @@ class TraderSession(Session):
         except ClientError as error:
             is_busy = isinstance(error, RateLimited) and error.name != "LOGIN_DELAYED"
             if is_busy or isinstance(error, Unavailable | OutcomeUnknown | ServerError):
+                raise
+            if error.details.get("suspended") and self._greeting.mode == frames.RECONNECT:
+                await trio.sleep(SUSPENDED_RETRY_S)  # the library reconnects at once, and the program logs in again
                 raise
             self.link.refuse(request, Refusal(BAD_LOGIN, str(refusal_of(error))))
         else:

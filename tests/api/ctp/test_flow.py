@@ -13,10 +13,11 @@ from api.ctp.front.cursor import Cursor
 from api.ctp.front.frames import QUICK, RESTART, RESUME
 from api.ctp.records.orders import LOST_TEXT
 from node.backup import identity
-from node.exchange.commands import PlaceOrder
+from node.exchange.commands import PlaceOrder, SetUserStatus
+from node.exchange.types import UserStatus
 from qaexchange import Conflict, TradingSocket, TrioClient
 from tests.api.ctp.desk import Client, Desk, open_desk
-from tests.api.exchange import COPPER
+from tests.api.exchange import COPPER, PASSWORD
 from tests.node.exchange.driver import BUY, OPEN, SELL
 
 pytestmark = pytest.mark.integration
@@ -86,6 +87,23 @@ async def test_a_reconnection_repeats_and_misses_nothing(desk: Desk, has_events:
     assert [(row["Position"], row["YdPosition"]) for row in positions] == [(2, 2), (1, 0)]
     assert [one.row["OrderStatus"] for one in ada.all("OnRtnOrder") if one.row["OrderRef"] == resting] == ["5"]
     assert await trade_ids(ada) == [2, 3]
+
+
+async def test_a_running_program_gets_no_failed_login_while_its_user_is_frozen(desk, monkeypatch):
+    """vn.py's CTP gateway never repeats a failed login."""
+    monkeypatch.setattr("api.ctp.front.trader.SUSPENDED_RETRY_S", 0)
+    user_id, _ = await desk.node.add_trader("bea")
+    bea = desk.connect()
+    await bea.log_in("bea")
+    await bea.query("InvestorPosition")
+    await desk.node.apply(SetUserStatus(user_id, int(UserStatus.FROZEN)))
+    await bea.take("OnFrontDisconnected")
+    await bea.take("OnFrontConnected")
+    bea.call("ReqUserLogin", {"UserID": "bea", "Password": PASSWORD, "BrokerID": "9999"}, 99)
+    await bea.until(lambda: bea.all("OnFrontDisconnected") or bea.all("OnRspUserLogin"))
+    assert not bea.all("OnRspUserLogin")
+    await desk.node.apply(SetUserStatus(user_id, int(UserStatus.ACTIVE)))
+    await bea.log_in("bea")
 
 
 async def test_a_cursor_from_before_a_restore_hides_no_trade(desk: Desk) -> None:

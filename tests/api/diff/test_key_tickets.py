@@ -9,8 +9,10 @@ from api.identity import api_keys
 from node.exchange.commands import EndKey, RevokeTokens, SetRoles, SetUserStatus
 from node.exchange.types import Role, UserStatus
 from tests.api.diff.client import Client
+from tests.api.diff.market import newest_exchange
 from tests.api.diff.test_logins import refused, ticket
 from tests.api.exchange import COPPER, client, exchange
+from tests.api.identity.replaying import ACCEPTED, RETRY, by_diff_handshake
 from tests.api.identity.test_api_keys import DAY_NS, make_key, shown
 
 
@@ -58,6 +60,22 @@ async def test_a_ticket_ends_with_its_key(node, end):
     else:
         await node.apply(SetUserStatus(alice, int(UserStatus.FROZEN)))
     assert not await logs_in(node, token)
+
+
+async def test_a_frozen_users_program_is_made_to_reconnect_until_it_can_log_in(tmp_path):
+    async with newest_exchange(tmp_path, public_market_data=False) as cluster:
+        node = await cluster.leader()
+        alice, _, token = await program_with_key(node)
+        subject = claims_in(token)["sub"]
+        await node.apply(SetUserStatus(alice, int(UserStatus.FROZEN)))
+        async with Client.connect(node, "/td", token) as program:
+            await program.log_in(subject, subject)
+            await program.notified("登录失败", "冻结")
+            assert await program.closed() == 4401
+        assert await by_diff_handshake(node, token, "") == RETRY
+        await node.apply(SetUserStatus(alice, int(UserStatus.ACTIVE)))
+        assert await logs_in(node, token)
+        assert await by_diff_handshake(node, token, "") == ACCEPTED
 
 
 async def test_market_data_ends_when_the_key_expires(node, monkeypatch):

@@ -53,7 +53,9 @@ async def test_a_failed_login_is_reported_and_can_be_retried(node: Node) -> None
         assert "用户名或密码错误" in await refused(client, "alice", "guessed")
         assert "用户名或密码错误" in await refused(client, "nobody")
         assert his in await refused(client, f"alice/{his}")
-        assert "frozen" in await refused(client, "frozen")
+        async with Client.connect(node, "/td") as other:
+            assert "frozen" in await refused(other, "frozen")
+            assert await other.closed() == 4401
         await client.insert("early")
         await client.notified("req_login")
         for name in ("alice", f"alice/{account_id}"):

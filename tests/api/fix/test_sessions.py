@@ -13,7 +13,8 @@ from api.backend.fix import streams as fix_streams
 from api.backend.fix.gateway import FixGateway
 from api.limits.rate import Buckets
 from chaos.workload.fix_initiator import Field, encode, now
-from node.exchange.commands import Deposit, RevokeTokens
+from node.exchange.commands import Deposit, RevokeTokens, SetUserStatus
+from node.exchange.types import UserStatus
 from tests.api.exchange import COPPER, PASSWORD, Node, client
 from tests.api.fix.peer import Peer, sell
 
@@ -291,6 +292,12 @@ async def test_revoked_credentials_end_the_session(node: Node) -> None:
     alice = await Peer.trader(node)
     await node.apply(RevokeTokens(alice.user_id))
     await alice.expect_logout("revoked")
+
+
+async def test_a_frozen_users_logout_says_so(node):
+    alice = await Peer.trader(node)
+    await node.apply(SetUserStatus(alice.user_id, int(UserStatus.FROZEN)))
+    await alice.expect_logout("the user is frozen")
 
 
 async def test_a_user_at_the_session_limit_loses_the_oldest_idle_session(

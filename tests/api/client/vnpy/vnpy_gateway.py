@@ -516,6 +516,23 @@ async def test_a_recording_gives_warm_up_bars_and_every_snapshot(
     )
 
 
+async def test_the_gateway_connects_again_after_its_user_is_unfrozen(cluster: Cluster, desk: Desk, monkeypatch) -> None:
+    monkeypatch.setattr("qaexchange.vnpy.connection.SUSPENDED_RETRY_S", 0.2)
+    async with TrioClient(cluster.urls) as office:
+        await trader(office, "fay")
+        user_id = office.user_id
+        key = (await office.create_key("vn.py")).key
+        desk.connect("fay", Password=key, Servers=", ".join(cluster.urls))
+        await desk.hears("fay", "Connected to")
+        await office.login(ADMIN_USERNAME, str(cluster.nodes.administrator_password))
+        await office.stop_user(user_id)
+        await desk.hears("fay", "still trying")
+        desk.said[:] = [line for line in desk.said if line[0] != "fay"]
+        await office.unfreeze_user(user_id)
+    await desk.hears("fay", "Connected to")
+    assert desk.engine.gateways["fay"]._connection.ready
+
+
 async def test_errors_are_logged(cluster: Cluster, desk: Desk) -> None:
     desk.connect("stranger", Servers=", ".join(cluster.urls))
     desk.connect("nobody", Servers="ftp://127.0.0.1")

@@ -34,6 +34,7 @@ from qaexchange.websocket.wire import AccountEvent, NoticeEvent, OrderEvent, Tic
 
 LEAVE_S = 2.0  # time that `close` allows for queued requests to be sent
 RETRY_S = 1.0
+SUSPENDED_RETRY_S = 5.0  # longer, because the exchange audits each failed login
 TEMPORARY = (Unavailable, OutcomeUnknown, RateLimited, ServerError)  # errors after which the gateway tries again
 
 Job = Callable[[], Awaitable[object]]
@@ -151,17 +152,24 @@ class Connection:
                 self._next.close()
 
     async def _keep_serving(self) -> None:
-        """Run the connection, retrying for as long as the exchange is unavailable (for example, not yet started)."""
+        """Run the connection, retrying for as long as the exchange is unavailable (for example, not yet started),
+        the user is frozen, or the API key is suspended.
+        """
         reported = False
         while True:
+            pause_s = RETRY_S
             try:
                 await self._serve()
-            except* TEMPORARY as group:
+            except* ClientError as group:
+                if group.subgroup(_is_suspension) is not None:
+                    pause_s = SUSPENDED_RETRY_S
+                elif group.split(TEMPORARY)[1] is not None:
+                    raise
                 if self.ready or not reported:
                     self._log(f"Not connected, but still trying: {format_error(_first(group))}")
                 self.ready, reported = False, True
                 self._reject_unsent()
-            await trio.sleep(RETRY_S)
+            await trio.sleep(pause_s)
 
     async def _serve(self) -> None:
         """Log in, pass the account's current state to vn.py, then pass on changes. Raises ClientError or ValueError."""
@@ -280,6 +288,10 @@ class Connection:
 
     def _log(self, text: str) -> None:
         self._gateway.write_log(text)
+
+
+def _is_suspension(error: BaseException) -> bool:
+    return isinstance(error, ClientError) and bool(error.details.get("suspended"))
 
 
 def _first(group: BaseExceptionGroup[BaseException]) -> BaseException:
