@@ -206,6 +206,8 @@ LIMITS: Final = (
               "90% one (429); only administrators can use the last 1%"),
     LimitSpec("kept_request_ids", "idempotency keys older than a minute", EXCHANGE, types.REQUESTS_OF_ALL_KEPT,
               "the heaviest user's oldest are evicted, unless their orders are open"),
+    LimitSpec("administrator_request_ids", "idempotency keys of administrators' requests for customers", EXCHANGE,
+              types.REQUESTS_OF_ALL_KEPT, "the oldest are evicted, unless they are younger than a minute"),
     LimitSpec("all_entry_work", "cancels in one log entry", EXCHANGE,
               work_budget.USERS_PER_ENTRY * work_budget.EVENTS_PER_ENTRY,
               "further requests get 429 (`TOO_MUCH_AT_ONCE`) with a retry delay"),

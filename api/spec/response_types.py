@@ -99,6 +99,7 @@ _NAMED: Final[dict[tuple[str, str], tuple[Any, ...]]] = {
     ("DELETE", "/admin/contests/<contest_id>"): (contests.ContestDeleted,),
     ("DELETE", "/admin/contests/<contest_id>/entrants/<user_id>"): (contests.EntrantRemoved,),
     ("GET", "/api/errors"): (nodes.Catalogue,),
+    ("POST", "/admin/market/resume"): (managed.MarketHalt,),
     ("POST", "/admin/playback/step"): (playback.Playback,),
     ("POST", "/admin/recordings/write"): (playback.RecordingFile,),
     ("POST", "/admin/recordings/read"): (playback.RecordingContent,),

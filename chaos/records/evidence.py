@@ -74,6 +74,7 @@ class Begin:
 
     machine: Machine  # read-only
     event_seqs: Mapping[str, int]  # user → number of the newest private event
+    start_event_seq: int = 0  # the number of a user without events; above 0 in a restored exchange
 
 
 class Evidence:
@@ -117,7 +118,7 @@ class Evidence:
         except (ValueError, StorageError) as error:
             raise LogError(f"the snapshot from which the log must be replayed cannot be read: {error}") from error
         self._before = snapshot.header.index
-        return Begin(rebuilt.machine, rebuilt.hub.private.numbers())
+        return Begin(rebuilt.machine, rebuilt.hub.private.numbers(), rebuilt.hub.private.start_seq)
 
     def steps(self, begin: Begin) -> Iterator[Step]:
         """Replay the Raft log through a fresh exchange and yield each entry, up to the last one known to be committed.

@@ -19,6 +19,7 @@ from node.exchange.execution.risk import lacks_trading_role
 from node.exchange.funds import debtor_orders, restrictions
 from node.exchange.funds.ledger import Account
 from node.exchange.identity import issued_keys, restored_freezes
+from node.exchange.identity.credentials import ISSUER_RESET
 from node.exchange.identity.users import User, next_user_number
 from node.exchange.machine import Machine
 from node.exchange.types import FreezeKind, Role, UserStatus
@@ -84,6 +85,9 @@ class Revocations:
             if (after := ", ".join(role_names(user.roles))) != before:
                 self._note(user, f"has the roles {after} in place of {before}")
         if self._restored.rules.suspends_issued_keys:
+            for user, key in issued_keys.without_issuer(self._restored):
+                if not key.suspension:
+                    self._note(user, f"has the API key {key.name!r} suspended")
             issued_keys.adopt(self._restored)
         affected = []
         for user_id, losses in sorted(self._losses.items()):
@@ -143,11 +147,13 @@ class Revocations:
     def _limit_keys(self, user: User, later: User) -> None:
         for key in list(user.keys.values()):
             later_key = later.keys.get(key.key_id)
-            if later_key is None or later_key.digest != key.digest:
+            can_suspend = self._restored.rules.suspends_issued_keys
+            if later_key is None or later_key.digest != key.digest or (later_key.suspension and not can_suspend):
                 del user.keys[key.key_id]
                 self._note(user, f"loses the API key {key.name!r}")
-            elif later_key.suspension & ~key.suspension and self._restored.rules.suspends_issued_keys:
-                key.suspension |= later_key.suspension
+            elif later_key.suspension & ~key.suspension:
+                # If another administrator took the key over, its first issuer's return must not resume it.
+                key.suspension |= later_key.suspension if later_key.issued_by == key.issued_by else ISSUER_RESET
                 self._note(user, f"has the API key {key.name!r} suspended")
 
     def _limit_login(self, user: User, later: User) -> None:

@@ -44,7 +44,7 @@ class AdministratorKeys:
                 break
             self.results.popitem(last=False)
         if len(self.results) >= REQUESTS_MAX:
-            raise Refused(rejects.REQUEST_MEMORY_FULL, Message("user_ids_full", most=REQUESTS_MAX))
+            raise Refused(rejects.REQUEST_MEMORY_FULL, Message("administrator_ids_full", most=REQUESTS_MAX))
 
     def add(self, subject: str, request_id: str, by: str, request: Request) -> None:
         self.results.setdefault((subject, request_id), {})[by] = request

@@ -63,6 +63,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "amount must be between -{most} and {most} yuan and not 0, got {amount}",
         "金额须在 -{most} 至 {most} 元之间且不为 0，实际为 {amount} 元",
     ),
+    "administrator_ids_full": (
+        "the administrators have reached the limit of {most} recent request IDs (idempotency keys); retry in a minute",
+        "管理员近期的请求编号已达上限 {most} 个，请一分钟后重试",
+    ),
     "all_needs_ioc": (
         "volume_condition ALL requires time_condition IOC, got {condition}",
         "成交量类型为 ALL 时，有效期类型须为 IOC，实际为 {condition}",

@@ -388,3 +388,34 @@ async def test_a_backup_says_that_its_log_was_shipped(tmp_path, monkeypatch, cap
     assert "names no backup store" in " ".join(capsys.readouterr().err.split())
     assert await trio.to_thread.run_sync(main, [*words, "--until", str(open_archive(file).manifest.index)]) == 0
     assert "names no backup store" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.parametrize("level", [15, 16])
+@pytest.mark.parametrize("loss", ["password reset", "freeze for a while", "successor's freeze"])
+async def test_a_customers_key_that_was_suspended_does_not_come_back(config, command, tmp_path, level, loss):
+    log = Log(config, level=level)
+    carl, dora, customer = "U00000004", "U00000005", "U00000006"
+    assert log.add(*(commands.RegisterUser(name, "hash", int(Role.ADMIN)) for name in ("carl", "dora")))
+    assert log.add(commands.RegisterUser("customer", "", by=carl))
+    assert log.add(commands.IssueKey(customer, "k1", "app", digest("app"), 1, by=carl))
+    point = log.last
+    log.add(commands.RaiseRules(16))
+    freeze, unfreeze = (commands.SetUserStatus(carl, int(one)) for one in (UserStatus.FROZEN, UserStatus.ACTIVE))
+    later = {
+        "password reset": [commands.SetPassword(carl, "new")],
+        "freeze for a while": [freeze, unfreeze],
+        "successor's freeze": [commands.TakeOverKeys(carl, dora, 1), commands.SetUserStatus(dora, freeze.status)],
+    }
+    assert all(map(log.add, later[loss]))
+
+    status, reported = await command("restore", log.back_up(log.last), "--until", point, "--to", tmp_path / "new")
+    assert status == 0
+    machine = state_in(tmp_path / "new")
+    if (level, loss) == (15, "freeze for a while"):  # the key worked again, and this level cannot suspend it
+        assert machine.users[customer].keys
+        return
+    assert f"customer ({customer})" in reported
+    if loss == "successor's freeze":  # nothing about its first issuer resumes it
+        machine.apply(point + 1, machine.real_ns + 1, [encode_command(unfreeze), encode_command(freeze)])
+        machine.apply(point + 2, machine.real_ns + 1, [encode_command(unfreeze)])
+    assert all(key.suspension for key in machine.users[customer].keys.values())

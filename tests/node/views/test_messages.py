@@ -29,6 +29,7 @@ SINCE_LEVEL_7 = {
     "plain_text", "import_removals_full", "bust_closing_first", "payment_already_booked",
     "payment_equal_booked",
     "payment_reference_used", "account_already_opened", "freeze_blocks_init_cash", "halt_is_newer",
+    "administrator_ids_full",
     "user_stopped", "customer_has_password", "not_only_trader", "restriction_blocks_accounts", "key_creates_customers",
     "stop_after_liquidation", "stop_queued_at_limit", "stop_while_halted", "stop_without_counterparty",
     "stop_lots_reserved", "correction_before_busts", "user_lacks_trading_role",
