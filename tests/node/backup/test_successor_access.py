@@ -48,7 +48,7 @@ async def test_the_losses_in_a_successor_hold(old, command, tmp_path, cluster, s
     successor = branch(old, old.last, cluster)
     began = successor.last
     assert successor.add(commands.EndKey(ADA, "stolen"))
-    assert successor.add(commands.SetPassword(BOB, "second of bob"))
+    assert successor.add(commands.ChangePassword(BOB, "second of bob", BOB, successor.machine.users[BOB].generation))
     assert successor.add(commands.SetRoles(ADA, int(Role.ADMIN)))
     successor.add_key(ADA, "an intruder's")
     if stored_in == "log":
