@@ -98,8 +98,7 @@ class StreamBody(ResponseBody):
 class SafeHTTPConnection(TrioASGIHTTPConnection):
     """Shields the last `send` of a response from cancellation.
 
-    Hypercorn recycles or closes the connection inside that call. It reports the disconnect to the application first,
-    and Quart-Trio would then cancel the task that is doing the recycling.
+    If the client half-closes the connection, Quart-Trio would cancel the task that is writing the response.
     """
 
     def __init__(self, app: Quart, scope: HTTPScope) -> None:

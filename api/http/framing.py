@@ -25,7 +25,7 @@ import trio
 from h2.connection import H2Connection
 from hypercorn import events
 from hypercorn.protocol import ProtocolWrapper
-from hypercorn.protocol.events import Event, Request, Response
+from hypercorn.protocol.events import Event, Request, Response, StreamClosed
 from hypercorn.protocol.h11 import STREAM_ID, H11Protocol, H11WSConnection
 
 from api.errors import BAD_REQUEST, NotServed
@@ -188,7 +188,22 @@ class StrictProtocol(H11Protocol):
     async def stream_send(self, event: Event) -> None:
         if isinstance(event, Response) and self.connection.their_state is h11.SEND_BODY:
             self._end_after_answer()
-        await super().stream_send(event)
+        if isinstance(event, StreamClosed):
+            await self._close_stream()
+            await self._end_exchange()
+        else:
+            await super().stream_send(event)
+
+    async def _maybe_recycle(self) -> None:
+        """Do nothing when a request's body ends. During a shutdown, Hypercorn would close before the response."""
+
+    async def _end_exchange(self) -> None:
+        """Wait for the next request, or close the connection if the request or its response was left unfinished."""
+        if self.connection.our_state is h11.DONE and self.connection.their_state is h11.DONE:
+            await super()._maybe_recycle()
+        else:
+            await self.can_read.set()
+            await self.send(events.Closed())
 
     async def _send_error_response(self, status_code: int) -> None:
         if status_code == HEAD_TOO_LARGE:

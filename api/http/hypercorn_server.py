@@ -7,7 +7,7 @@
   request.
 * Every limit is set explicitly. `api.http.framing` tightens HTTP/1.1, and `api.http.websocket_stream` WebSocket.
 
-This relies on internals of hypercorn 0.18.0, which pyproject.toml pins. The tests in tests/api/http check them.
+This relies on internals of hypercorn 0.19.2, which pyproject.toml pins. The tests in tests/api/http check them.
 """
 
 from __future__ import annotations
@@ -112,6 +112,7 @@ def _config(context: ApiContext) -> Config:
     config.keep_alive_max_requests = KEEP_ALIVE_REQUESTS_MAX
     config.h2_max_header_list_size = HEAD_BYTES_MAX  # `api.http.framing` enforces this for HTTP/1.1
     config.websocket_max_message_size = context.settings.frame_bytes_max
+    config.websocket_enable_per_message_deflate = False
     config.include_server_header = False
     return config
 
@@ -190,6 +191,7 @@ class Connection(TCPServer):
         )
         try:
             await super()._read_data()
+            await self.protocol.handle(Closed())  # Hypercorn would let a request run on after the end of the input
         except HandOver as request:
             self.handed_over = request.data
         finally:
@@ -221,6 +223,8 @@ class Connection(TCPServer):
             await self._send_held()
             if not (isinstance(event, Updated) and self._read_all.is_set()):
                 await super().protocol_send(event)
+            if isinstance(event, Closed):
+                await self.protocol.handle(event)
             return
         if event.data.startswith(_HEAD_OF_RESPONSE) and not event.data.startswith(_HEAD_OF_INTERIM):
             await self._send_held()

@@ -1,6 +1,6 @@
 """Hypercorn's WebSocket stream, changed to enforce the same limits as our own WebSocket server.
 
-* A message is limited in bytes (Hypercorn counts characters) and in fragments, and no compression is offered.
+* A message is limited in bytes (Hypercorn counts characters) and in fragments.
 * A protocol error is answered with its close code, and ends the connection.
 * Frames are written through an `Outbox`, so a send that waits for a slow client can be cancelled.
 * The application can send pings and notice pongs (`api.sockets.asgi.Control`).
@@ -19,6 +19,7 @@ from hypercorn.protocol.events import Data, Event, Request, StreamClosed
 from hypercorn.protocol.h11 import STREAM_ID, H11Protocol
 from hypercorn.protocol.ws_stream import WSStream
 from wsproto import events
+from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError
 
 from api.http.tls import ClientStream, keep_alive
@@ -65,15 +66,23 @@ class WebSocketStream(WSStream):
     async def handle(self, event: Event) -> None:
         if isinstance(event, Data):
             await self._answered.wait()
-            if self._app_ended:
+            if self._app_ended or self.closed:
                 return
             self.on_input()
         elif isinstance(event, StreamClosed):
             self._outbox.close()
             self._writing.cancel()
+            await self._disconnect()
+            return
         await super().handle(event)
         if isinstance(event, Request) and self.app_put is not None:
             self.app_put = partial(self._deliver, self.app_put)
+
+    async def _disconnect(self) -> None:
+        """Tell the application that the connection has ended. Hypercorn does so only in some of its states."""
+        was_closed, self.closed = self.closed, True
+        if self.app_put is not None and not was_closed:
+            await self.app_put({"type": "websocket.disconnect", "code": CloseReason.ABNORMAL_CLOSURE, "reason": None})
 
     @property
     def scope(self) -> Any:  # type: ignore[override]
@@ -102,10 +111,11 @@ class WebSocketStream(WSStream):
             self._app_ended = True
             self._delivering.cancel()
             self._answered.set()
+        elif self.closed:  # Hypercorn would raise, but the application may still have messages to read
+            return
         await super().app_send(message)
 
     async def _accept(self, message: Any) -> None:
-        self.handshake.extensions = None
         await super()._accept(message)
         self.task_group.spawn(self._run_outbox)
         self._answered.set()
