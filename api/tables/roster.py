@@ -14,7 +14,7 @@ from api.identity.normalization import canonical_name
 from api.tables import roster_gaps
 from api.tables.problems import Unreadable, problem
 from api.tables.reader import Column, Header, Row, find_header, read_table, rows_below
-from api.tables.text import Record, decode
+from api.tables.text import Record, check_name, decode
 from api.tables.text import records as read_records
 from node.exchange.admin.contests import ENTRANTS_MAX
 from node.exchange.texts import is_label
@@ -209,6 +209,8 @@ def _check(one: RosterRow, numbered: bool) -> None:
     number = one.student_number
     if not one.name:
         raise Unreadable("the name is missing", "缺少姓名")
+    for name in (one.name, one.username, one.group):
+        check_name(name)
     if not is_label(one.name):
         raise Unreadable(f"a name must be at most {TEXT_MAX} printable characters", f"姓名最多 {TEXT_MAX} 个字符")
     if one.group and not is_label(one.group):

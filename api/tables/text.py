@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Final, NamedTuple
 
-from api.tables import encodings, name_encodings
+from api.tables import encodings
 from api.tables.problems import Unreadable
 
 SEPARATORS: Final = ",;\t|，；"
@@ -46,7 +46,7 @@ def decode(source: bytes | str, bytes_max: int, *, has_names: bool = False) -> t
         )
     encoding: str | None = "utf-8"
     if isinstance(source, bytes):
-        encoding = name_encodings.detect(data) if has_names else encodings.detect(data)
+        encoding = encodings.detect_for_names(data) if has_names else encodings.detect(data)
     if encoding is None:
         raise Unreadable(
             "the file's encoding is unclear, so names could be misread; save it as CSV (UTF-8) with a byte-order mark",
@@ -64,6 +64,15 @@ def decode(source: bytes | str, bytes_max: int, *, has_names: bool = False) -> t
         line = text.count("\n", 0, text.index(_END)) + 1
         raise Unreadable("contains a zero byte; remove it", "含有空字节，请删除", line)
     return text.lstrip("\ufeff"), encoding.removesuffix("-sig")
+
+
+def check_name(name: str) -> None:
+    """Raise Unreadable for a name with `?`, which Excel writes for each character that its code page lacks."""
+    if "?" in name:
+        raise Unreadable(
+            "the spreadsheet has replaced characters with ?; type the name again, and save the file as CSV (UTF-8)",
+            "电子表格已把部分字符替换成 ?，请重新输入，并另存为 CSV (UTF-8)",
+        )
 
 
 def records(text: str, separator: str) -> Iterator[Record]:

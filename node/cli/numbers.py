@@ -9,7 +9,7 @@ from typing import Final
 
 import typer
 
-_THOUSANDS: Final = re.compile(r"[+-]?\d{1,3}(,\d{3})+(\.\d*)?")
+_THOUSANDS: Final = re.compile(r"[+-]?[1-9]\d{0,2}(,\d{3})+(\.\d*)?")
 
 
 def decimal(text: str) -> Decimal:

@@ -90,5 +90,5 @@ class Numbers:
     def _spelled(self, text: pl.Expr) -> pl.Expr:
         """Parse numbers that may have thousands separators or a decimal comma."""
         group, mark = ("[, '’]", r"\.") if self._mark == "." else ("[. '’]", ",")
-        valid = text.str.contains(rf"^[+-]?(\d*|\d{{1,3}}({group}\d{{3}})+)({mark}\d*)?([eE][+-]?\d+)?$")
+        valid = text.str.contains(rf"^[+-]?(\d*|[1-9]\d{{0,2}}({group}\d{{3}})+)({mark}\d*)?([eE][+-]?\d+)?$")
         return pl.when(valid).then(text.str.replace_all(group, "").str.replace(",", ".").cast(pl.Float64, strict=False))

@@ -18,6 +18,7 @@ from api.identity.normalization import canonical_name, normalize_name
 from api.tables.numbers import NumberColumn
 from api.tables.problems import Unreadable, shortened
 from api.tables.reader import Column, Row, Table
+from api.tables.text import check_name
 from node.cli.spreadsheet import TableError, read_file
 from node.exchange.texts import PHONE_DIGITS_MAX, PHONE_DIGITS_MIN, is_email, is_label, is_phone
 from node.exchange.types import ACCOUNTS_PER_USER_MAX, MONEY_SCALE, TEXT_MAX, TRANSFER_UNITS_MAX
@@ -98,6 +99,7 @@ def read_users(path: Path) -> tuple[list[ImportUser], Table]:
     amounts = NumberColumn(table, "money")
     rows: dict[str, list[Row]] = {}
     for row in table.rows:
+        wrong += _damaged_names(row)
         name = row.cells.get("username", "")
         if problem := _name_problem(name):
             wrong.append(CellError(row.line, "username", name, problem))
@@ -152,6 +154,15 @@ def _parse_user(rows: list[Row], amounts: NumberColumn, wrong: list[CellError]) 
         email=email,
         accounts=tuple(_accounts(rows, amounts, wrong)),
     )
+
+
+def _damaged_names(row: Row) -> Iterator[CellError]:
+    for field in ("username", "real_name", "account"):
+        name = row.cells.get(field, "")
+        try:
+            check_name(name)
+        except Unreadable as error:
+            yield CellError(row.line, field, name, str(error))
 
 
 def _name_problem(name: str) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.tables import encodings, name_encodings
+from api.tables import encodings
 
 
 def text_of(data: bytes) -> str:
@@ -20,7 +20,7 @@ def text_of(data: bytes) -> str:
 
 
 def _not_utf8(data: bytes, line: int) -> ValueError:
-    codec = name_encodings.detect(data) or encodings.detect(data)
+    codec = encodings.detect_for_names(data) or encodings.detect(data)
     if codec.startswith("utf-8"):
         return ValueError(f"line {line} is not UTF-8 text; correct it, and save it as UTF-8")
     return ValueError(f"line {line} is not UTF-8; the file seems to be {encodings.label(codec)}, so save it as UTF-8")

@@ -45,7 +45,7 @@ def test_headers_are_case_insensitive_and_cells_may_span_lines(tmp_path: Path) -
         (b"username,money\n,\n", "line 1: there are no rows below the header"),
         ("username,用户名\na,b\n".encode(), "'username' and '用户名' are both username"),
         (b"username\n\x81\xff\n", "encoding is unclear"),
-        (b"username\n\x81\x81\x81\xff\n", "cannot be read as GBK"),
+        ("username\n张伟\n李娜".encode()[:-1], "cannot be read as UTF-8"),
         (b"", "the first 50 rows have no header"),
         (b"username\n" + b"a\n" * 10_001, "more than 10000 rows"),
         (b"\x00\x01\x02" * 99, "line 1: contains a zero byte"),

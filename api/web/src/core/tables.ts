@@ -60,10 +60,8 @@ export function parseNumber(text: string): number | undefined {
   let digits = normalize(text).replace(/[\s']/g, '')
   const exponent = digits.endsWith('万') ? 'e4' : ''
   digits = digits.replace(/万$/, '')
-  const [comma, point] = [digits.lastIndexOf(','), digits.lastIndexOf('.')]
-  if (comma >= 0 && point >= 0)
-    digits = comma > point ? digits.replaceAll('.', '').replace(',', '.') : digits.replaceAll(',', '')
-  else if (comma >= 0)
-    digits = /^-?\d{1,3}(,\d{3})+$/.test(digits) ? digits.replaceAll(',', '') : digits.replace(',', '.')
+  if (/^-?[1-9]\d{0,2}(,\d{3})+(\.\d+)?$/.test(digits)) digits = digits.replaceAll(',', '')
+  else if (/^-?[1-9]\d{0,2}(\.\d{3})+,\d+$/.test(digits)) digits = digits.replaceAll('.', '')
+  digits = digits.replace(',', '.')
   return /^-?\d+(\.\d+)?$/.test(digits) ? Number(digits + exponent) : undefined
 }

@@ -38,6 +38,8 @@ test('the contest form shows names that it reads back', () => {
 })
 
 test('amounts can be given in 万', () => {
+  assert.deepEqual(['0,500', '0,001', '1,500', '1.500,5'].map(parseNumber), [0.5, 0.001, 1500, 1500.5])
+  assert.deepEqual(['0,500.5', '1,2.5', '0.500,5'].map(parseNumber), [undefined, undefined, undefined])
   assert.deepEqual(['50万', '1.13 万', '万', '5万5'].map(parseNumber), [500_000, 11_300, undefined, undefined])
 })
 
