@@ -23,14 +23,13 @@ import time
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
+from compression import zstd
 from datetime import date, timedelta
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import fmean, median
 from typing import Any, Final
-
-import zstandard
 
 from benchmarks.report import Figure, show
 from node.backtest.engine import Engine
@@ -196,7 +195,7 @@ def memory_figures(path: Path, scratch: Path) -> list[Figure]:
         (folder := scratch / str(count)).mkdir()
         for day in weekdays[:count]:
             moved = text.replace(b'"%b"' % stamp, f'"{day:%Y%m%d}"'.encode())
-            (folder / f"{day}.csv.zst").write_bytes(zstandard.compress(moved))
+            (folder / f"{day}.csv.zst").write_bytes(zstd.compress(moved))
         words = [sys.executable, "-m", "node", "backtest", EXAMPLE, "--play", folder, "--out", scratch / "out"]
         for run in ("first run", "cached"):
             _, status, usage = os.wait4(subprocess.Popen(words, stdout=subprocess.DEVNULL).pid, 0)

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -45,6 +46,8 @@ def why_not() -> str:
     known = versions()
     if not known:
         return "earlier releases come from git history, so this needs a git checkout, not an installed package"
+    if find_spec("zstandard") is None:
+        return "the last release needs the package zstandard: pip install -c constraints.txt -e '.[dev]'"
     try:
         for version in known:
             _git("cat-file", "-e", f"{_commit(version)}^{{commit}}")

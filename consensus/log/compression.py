@@ -6,9 +6,8 @@ disk instead would let a slow disk block the leader.
 
 from __future__ import annotations
 
+from compression import zstd
 from typing import Final
-
-import zstandard
 
 BYTES_MIN: Final = 512  # a smaller entry would gain little
 NEWEST_KEPT: Final = 256  # this many large entries stay uncompressed, because they may still be sent or applied
@@ -20,16 +19,16 @@ class Compressed:
 
     __slots__ = ("_data", "_size")
 
-    def __init__(self, command: bytes, compressor: zstandard.ZstdCompressor) -> None:
+    def __init__(self, command: bytes, compressor: zstd.ZstdCompressor) -> None:
         self._size = len(command)
-        self._data = bytes(memoryview(compressor.compress(command)))  # a copy, because the result keeps its spare room
+        self._data = compressor.compress(command, compressor.FLUSH_FRAME)
 
     def __len__(self) -> int:
         return self._size
 
     def __bytes__(self) -> bytes:
-        return zstandard.decompress(self._data)
+        return zstd.decompress(self._data)
 
 
-def new_compressor() -> zstandard.ZstdCompressor:
-    return zstandard.ZstdCompressor(level=_LEVEL)
+def new_compressor() -> zstd.ZstdCompressor:
+    return zstd.ZstdCompressor(level=_LEVEL)

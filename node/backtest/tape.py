@@ -6,10 +6,10 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Sequence
+from compression import zstd
 from typing import TYPE_CHECKING, Any
 
 import msgspec
-import zstandard
 
 from node.exchange.commands import PlaySnapshot
 from node.exchange.types import MONEY_SCALE
@@ -49,11 +49,11 @@ class Columns(msgspec.Struct, gc=False):
     offsets: Ints = msgspec.field(default_factory=_ints)  # of each in `moments`, and of the end
 
     def pack(self) -> bytes:
-        return zstandard.compress(msgspec.msgpack.encode(self, enc_hook=bytes), 1)
+        return zstd.compress(msgspec.msgpack.encode(self, enc_hook=bytes), 1)
 
     @classmethod
     def unpack(cls, data: bytes) -> Columns:
-        return msgspec.msgpack.decode(zstandard.decompress(data), type=cls, dec_hook=lambda _, raw: array("q", raw))
+        return msgspec.msgpack.decode(zstd.decompress(data), type=cls, dec_hook=lambda _, raw: array("q", raw))
 
 
 def columns_of(moments: Sequence[Moment], tick_units: int) -> Columns:

@@ -15,6 +15,7 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
@@ -109,8 +110,18 @@ def _check_system(words: list[str]) -> None:
     raise OperatorError(f"`{command}` needs Linux; on {system}, run it in a container or a virtual machine")
 
 
+def _check_python() -> None:
+    """Raise OperatorError if this Python lacks `compression.zstd`, which is optional in CPython's build."""
+    if find_spec("_zstd") is None:
+        raise OperatorError(
+            f"{sys.executable} was built without Zstandard, which the stored data needs; "
+            "use a Python that has `compression.zstd`, such as that of `uv python install 3.15`"
+        )
+
+
 def _run(words: Sequence[str]) -> int:
     _check_system(list(words))
+    _check_python()
     # Fast paths for `serve` and `status` as service files and health checks call them. Importing typer takes a third of
     # the startup time, and it would stay in a node's memory.
     match words:

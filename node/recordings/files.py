@@ -12,11 +12,10 @@ import tempfile
 import zipfile
 import zlib
 from collections.abc import Iterable, Iterator
+from compression import zstd
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
-
-import zstandard
 
 from api.tables import encodings
 from node.recordings import contracts, workbooks
@@ -27,12 +26,12 @@ SNIFFED_BYTES: Final = 65_536
 SUFFIXES: Final = (".csv", ".tsv", ".txt", ".parquet", ".pq")
 OTHER_SUFFIXES: Final = (".xlsx", ".feather", ".arrow")  # searched for only where there are no other data files
 COMPRESSED_SUFFIXES: Final = (".gz", ".xz", ".bz2", ".zst", ".zip")
-READ_ERRORS: Final = (OSError, EOFError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, zstandard.ZstdError)
+READ_ERRORS: Final = (OSError, EOFError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, zstd.ZstdError)
 _DECOMPRESSORS: Final[dict[bytes, Any]] = {
     b"\x1f\x8b": gzip.open,
     b"\xfd7zXZ\0": lzma.open,
     b"BZh": bz2.open,
-    b"\x28\xb5\x2f\xfd": lambda file: zstandard.ZstdDecompressor().stream_reader(file, read_across_frames=True),
+    b"\x28\xb5\x2f\xfd": zstd.open,
 }
 _UNSUPPORTED: Final = {
     b"\xd0\xcf\x11\xe0": "this is an old or an encrypted workbook; save it as .xlsx without a password, or as CSV",

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Iterator
+from compression import zstd
 from itertools import chain, islice
 from typing import Any, Final
 
 import msgspec
-import zstandard
 
 from node.views.fill import Fill, FillNumber, PackedList
 
@@ -43,7 +43,7 @@ class Block:
         if self.objects is not None:
             return _encode(self.objects)
         if self.is_packed:
-            return zstandard.decompress(self.data)
+            return zstd.decompress(self.data)
         return self.data
 
     def fills(self) -> list[Fill]:
@@ -64,7 +64,7 @@ class Packer:
     def __init__(self) -> None:
         self.packed_bytes = 0  # of the blocks that are still in use
         self._waiting: Any = OrderedDict()  # block -> the time of its last trade
-        self._compressor: Any = zstandard.ZstdCompressor(level=1)
+        self._compressor = zstd.ZstdCompressor(level=1)
 
     def add(self, block: Block, time_ns: int) -> None:
         self._waiting[block] = time_ns
@@ -97,8 +97,8 @@ class Packer:
         self.packed_bytes += len(compressed)
 
     def compress(self, encoded: bytes) -> bytes:
-        # The library's result keeps a buffer as large as the input, so it is copied.
-        return memoryview(self._compressor.compress(encoded)).tobytes()
+        # One call with FLUSH_FRAME puts the size in the frame's header. Nodes of 0.20.0 cannot read a frame without it.
+        return self._compressor.compress(encoded, zstd.ZstdCompressor.FLUSH_FRAME)
 
 
 class TradeList:

@@ -16,6 +16,7 @@ import struct
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterator
+from compression import zstd
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from operator import add, itemgetter
@@ -23,7 +24,6 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 import google_crc32c
-import zstandard
 
 from storage.cache import Cache
 from storage.engine import block, bloom
@@ -126,7 +126,7 @@ class TableWriter:
         self._zstd_level = zstd_level
         self._pace = pace
         self._block = BlockBuilder()
-        self._compressors: dict[int, zstandard.ZstdCompressor] = {}
+        self._compressors: dict[int, zstd.ZstdCompressor] = {}
         self._keys: list[bytes] | None = []  # kept for the Bloom filter, whose size depends on the key count
         self._min_key = self._first_of_block = self._last_key = b""
         self._index = bytearray()
@@ -246,8 +246,9 @@ class TableWriter:
         level = self._zstd_level(first_key)
         if level:
             if level not in self._compressors:
-                self._compressors[level] = zstandard.ZstdCompressor(level=level)
-            packed = self._compressors[level].compress(data)
+                self._compressors[level] = zstd.ZstdCompressor(level=level)
+            # One call with FLUSH_FRAME puts the size in the frame's header. 0.20.0 cannot read a frame without it.
+            packed = self._compressors[level].compress(data, zstd.ZstdCompressor.FLUSH_FRAME)
             if len(packed) * 100 < len(data) * _COMPRESSED_PERCENT_MAX:
                 return packed, _ZSTD
         return data, _RAW
@@ -438,9 +439,8 @@ class TableReader:
 
     def _expand(self, stored: bytes, offset: int) -> bytes:
         try:
-            # A zstd context is not thread-safe, and creating one costs only 1 µs.
-            return zstandard.ZstdDecompressor().decompress(stored)
-        except zstandard.ZstdError as error:
+            return zstd.decompress(stored)
+        except zstd.ZstdError as error:
             raise self._damaged(offset, f"a block of {len(stored)} bytes cannot be decompressed: {error}") from error
 
     def _checked(self, offset: int, length: int) -> tuple[bytes, int]:

@@ -1,11 +1,11 @@
 """Layouts whose dates, times or codes are easy to misread."""
 
+from compression import zstd
 from datetime import date, time, timedelta
 
 import openpyxl
 import polars as pl
 import pytest
-import zstandard
 
 from node.recordings.errors import RecordingError
 from node.recordings.reader import open_recording
@@ -51,7 +51,7 @@ def test_months_ten_years_apart_are_two_contracts(tmp_path, codes):
 
 
 @pytest.mark.parametrize("clock", [time(9, 30, 0, 500_000), timedelta(hours=9.5, milliseconds=500)])
-@pytest.mark.parametrize("pack", [bytes, zstandard.compress])
+@pytest.mark.parametrize("pack", [bytes, zstd.compress])
 def test_a_typed_time_of_day_keeps_its_fraction(tmp_path, clock, pack):
     frame = pl.DataFrame({"date": [date(2024, 3, 5)], "time": [clock], "last": [3700], "volume": [1]})
     (path := tmp_path / "rb2405.feather").write_bytes(pack(frame.write_ipc(None).getvalue()))

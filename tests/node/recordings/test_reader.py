@@ -9,6 +9,7 @@ import gzip
 import io
 import lzma
 import zipfile
+from compression import zstd
 from datetime import datetime
 from decimal import Decimal
 from itertools import pairwise
@@ -16,7 +17,6 @@ from itertools import pairwise
 import openpyxl
 import polars as pl
 import pytest
-import zstandard
 
 from node.recordings import tables
 from node.recordings.bar_paths import snapshots_of
@@ -96,7 +96,7 @@ BAR_FILES = {
     "gzip": gzip.compress(BARS.encode()),
     "xz": lzma.compress(BARS.encode()),
     "bzip2": bz2.compress(BARS.encode()),
-    "zstandard": zstandard.compress(BARS.encode()),
+    "zstandard": zstd.compress(BARS.encode()),
     "zip": zipped(BARS),
     "parquet": parquet(BARS),
     "feather": feather(BARS),
@@ -350,10 +350,12 @@ def test_what_cannot_be_known_is_asked_for(read, content, error, options):
         pytest.param(feather(BARS)[:-20], "the Feather file cannot be read", id="cut Feather file"),
         pytest.param(workbook(BARS.replace("801", "-1")), r"data.csv/Sheet1, line 4, column 7", id="bad cell"),
         (gzip.compress(BARS.encode())[:-20], "damaged or incomplete"),
+        pytest.param(zstd.compress(BARS.encode()) + zstd.compress(BARS.encode())[:-20], "damaged or incomplete", id="cut zstd"),
         (BARS.replace("3906", "3906.5"), r"line 3, column 4 \(high\): 3906.5 is not a multiple .* --tick"),
         (BARS.replace("high,low", "low,high"), r"line 2, column 5 \(high\): the open and the close must lie between"),
         (BARS.replace("801", "8,01"), "line 3, column 8: expected 7 cells, found 8"),
         (BARS.replace(",801", ""), "line 3, column 7: expected 7 cells, found 6"),
+        (BARS.replace("3906", "3906.0").replace("801", '"0,801"'), "line 3, column 7 .* expected a number"),
         (BARS.replace("801", "-1"), "line 3, column 7 .* 0 or more"),
         (BARS.replace("801", "0.5"), "line 3, column 7 .* --lot"),
         (BARS.replace("801", '"801'), "line 3: a quote"),
