@@ -7,21 +7,46 @@ command imports its dependencies lazily.
 from __future__ import annotations
 
 import math
+import os
 import re
 import shutil
 import signal
+import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 from typer.core import TyperCommand
+lazy from rich.console import Console
 
 from node.cli.options import AsOption, ConfigOption
-
-if TYPE_CHECKING:
-    from chaos.scenarios import Scenario
-    from node.host.config.loader import ClusterConfig
+lazy from api.ctp.errors import SetupError
+lazy from api.ctp.library import launch
+lazy from chaos import campaign
+lazy from chaos.attach.file import load
+lazy from chaos.lab.capabilities import detect, why_unavailable
+lazy from chaos.program.options import WAIT_S, ProgramOptions
+lazy from chaos.records import directory
+lazy from chaos.records.environment import now
+lazy from chaos.results.junit import junit
+lazy from chaos.results.report import Report
+lazy from chaos.run import RunOptions
+lazy from chaos.scenarios import CATALOGUE, Scenario, files
+lazy from chaos.scenarios.failover import LEADER_FAULTS, repeated_failover
+lazy from chaos.scenarios.steps import CLIENT, FOR_PROGRAMS
+lazy from chaos.sim import cli
+lazy from chaos.sim.mutations import MUTATIONS
+lazy from chaos.sim.world import Settings
+lazy from node.cli import cluster, credentials
+lazy from node.cli.cluster import RequestFailed
+lazy from node.host.config.loader import ClusterConfig, find_config, load_config
+lazy from node.host.errors import ConfigError
+lazy from node.host.status.cluster_status import explain
+lazy from node.host.terminal.screen import console
+lazy from node.host.terminal.tables import Columns
+lazy from node.server.up_hooks import fault_socket
 
 PROGRAM: Final = "With a program"  # a heading in the help
 
@@ -50,8 +75,6 @@ class _TakesProgram(TyperCommand):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         if "--" in args:
-            from chaos.scenarios import CATALOGUE
-
             own, words = args[: args.index("--")], args[args.index("--") + 1 :]
             if not {word.casefold() for word in words} <= {name.casefold() for name in CATALOGUE}:  # `run -- S05`
                 args = [*own, *(f"--word={word}" for word in words)]
@@ -137,12 +160,6 @@ def run(
 
     Exit status: 0 if the run passed, 1 if the exchange or the program failed, 2 if the run was invalid.
     """
-    from rich.console import Console
-
-    from chaos import campaign
-    from chaos.program.options import WAIT_S, ProgramOptions
-    from chaos.run import RunOptions
-
     thresholds = {
         "duplicates": max_duplicates,
         "lost-orders": max_lost_orders,
@@ -183,10 +200,6 @@ def _interrupt_on_sigterm() -> None:
 
 def _require_ctp() -> None:
     """Raise ConfigError if CTP cannot be redirected, because a CTP program would then trade at its real broker."""
-    from api.ctp.errors import SetupError
-    from api.ctp.library import launch
-    from node.host.errors import ConfigError
-
     try:
         launch.environment([])
     except SetupError as error:
@@ -195,9 +208,6 @@ def _require_ctp() -> None:
 
 def _scenarios(names: Iterable[str], *, has_program: bool) -> list[Scenario]:
     """Return the scenarios with these ids or in these files. Raises typer.BadParameter or ConfigError."""
-    from chaos.scenarios import CATALOGUE, files
-    from chaos.scenarios.steps import CLIENT, FOR_PROGRAMS
-
     known = FOR_PROGRAMS if has_program else CATALOGUE
     chosen: dict[str, Scenario] = {}
     for name in dict.fromkeys(names):
@@ -231,9 +241,6 @@ def inject(
     ] = "leader",
 ) -> None:
     """Inject one fault into a node of your running `qaexchange up`. It heals by itself."""
-    from node.host.config.loader import load_config
-    from node.server.up_hooks import fault_socket
-
     kind: Any = _word(fault, ("kill", "pause", "isolate", "drop-reply"), "FAULT")
     if seconds is not None and math.isnan(seconds):
         raise typer.BadParameter(f"--seconds: a number from 0.1 to 600 is required, not {seconds}")
@@ -249,9 +256,6 @@ def inject(
 
 def _node_with_role(config: ClusterConfig, role: str) -> str:
     """Return the name of the leader, or of a node that follows it. Raises RequestFailed."""
-    from node.cli import cluster
-    from node.host.status.cluster_status import explain
-
     overview = cluster.fetch_overview(config)
     leader = overview.busy_leader if overview.leader is None else overview.leader.node
     if leader is not None:
@@ -301,14 +305,6 @@ def attach(
 
     Exit status: 0 if the run passed, 1 if it failed, 2 if it was invalid.
     """
-    from rich.console import Console
-
-    from chaos import campaign
-    from chaos.attach.file import load
-    from node.cli.cluster import RequestFailed
-    from node.host.config.loader import find_config, load_config
-    from node.host.errors import ConfigError
-
     if duration is not None and math.isnan(duration):
         raise typer.BadParameter(f"--duration: a number from 1 to 86,400 is required, not {duration}")
     to = _new(report)
@@ -329,10 +325,6 @@ def attach(
 
 def _confirm_cluster(config: ClusterConfig, name: str | None) -> None:
     """Raise ConfigError unless the user gives the cluster's name, as an option or at a terminal."""
-    import sys
-
-    from node.host.errors import ConfigError
-
     hosts = ", ".join(dict.fromkeys(node.api.host for node in config.nodes))
     warning = f"the file's commands will break nodes of the cluster {config.id} on {hosts}"
     if name is None and (sys.stdin is None or not sys.stdin.isatty()):
@@ -348,13 +340,6 @@ def _confirm_cluster(config: ClusterConfig, name: str | None) -> None:
 
 def _admin_token(path: Path, user: str | None) -> str:
     """Return an administrator's token, or an empty string if there is no such login and the test clients need none."""
-    import os
-    from contextlib import suppress
-
-    from node.cli import credentials
-    from node.cli.cluster import RequestFailed
-    from node.host.config.loader import load_config
-
     config = load_config(path)
     if user is not None or not (config.accounts.self_service_funding and config.api.open_registration):
         with credentials.connected(path, user=user, operates=True, timeout_s=60) as client:
@@ -371,12 +356,6 @@ def _admin_token(path: Path, user: str | None) -> str:
 @app.command("list")
 def list_scenarios() -> None:
     """List the scenarios and show which ones can run on this machine."""
-    from chaos.lab.capabilities import detect, why_unavailable
-    from chaos.scenarios import CATALOGUE
-    from chaos.scenarios.steps import CLIENT
-    from node.host.terminal.screen import console
-    from node.host.terminal.tables import Columns
-
     rows = [
         [scenario.id, scenario.name, why_unavailable(detect(), scenario.needs) or "yes"]
         for scenario in CATALOGUE.values()
@@ -390,10 +369,6 @@ def replay(target: Target) -> None:
     """Run the checkers again on saved chaos runs, without a cluster. The same directory always gives the same
     verdict, which replaces its verdict.json.
     """
-    from rich.console import Console
-
-    from chaos import campaign
-
     raise typer.Exit(campaign.replay(target, Console()))
 
 
@@ -405,10 +380,6 @@ def report(
     ] = None,
 ) -> None:
     """Regenerate the HTML report and the JUnit XML of saved chaos runs."""
-    from chaos.records import directory
-    from chaos.results.junit import junit
-    from chaos.results.report import Report
-
     made = Report.of(target)
     (target / directory.PAGE).write_text(made.page(), "utf-8")
     (target / directory.JUNIT).write_bytes(junit(made.runs))
@@ -434,12 +405,6 @@ def failover(
     ] = None,
 ) -> None:
     """Force repeated failovers on a real cluster and measure how long clients wait."""
-    from rich.console import Console
-
-    from chaos import campaign
-    from chaos.run import RunOptions
-    from chaos.scenarios.failover import LEADER_FAULTS, repeated_failover
-
     chosen = repeated_failover(_word(fault, LEADER_FAULTS, "--fault"), rounds, traders=traders)
     raise typer.Exit(campaign.run([chosen], seed, _new(report), RunOptions(), Console()))
 
@@ -496,9 +461,6 @@ def sim(
     The same seed reproduces a run event for event. The exit status is 0 only if no violation was found (with
     --mutations: if every planted bug was found).
     """
-    from chaos.sim import cli
-    from chaos.sim.world import Settings
-
     machine = _word(machine, ("exchange", "chain"), "--machine")
     if trace and seed is None:
         raise typer.BadParameter("--trace needs a single run; choose one with --seed N")
@@ -513,8 +475,6 @@ def sim(
 
 
 def _new(report: Path | None) -> Path:
-    from chaos.records.environment import now
-
     to = report or Path(f"chaos-{now().replace(':', '').rstrip('Z')}")
     if to.exists():
         raise typer.BadParameter(f"--report: {to} exists already; give a new directory")
@@ -522,8 +482,6 @@ def _new(report: Path | None) -> Path:
 
 
 def _known_bug(name: str, option: str) -> str:
-    from chaos.sim.mutations import MUTATIONS
-
     return _word(name, [planted.name for planted in MUTATIONS], option)
 
 

@@ -19,9 +19,15 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
+lazy from typer.completion import completion_init  # type: ignore[attr-defined]
+
 from node.host.errors import OperatorError
 from node.host.native import loader as native_loader
 from node.host.runtime.plain_text import make_streams_tolerant, plain
+lazy from node.cli.operations import serve, status
+lazy from node.cli.options import COMPLETION_VARIABLE
+lazy from node.cli.root import command as root_command
+lazy from node.host.native import fallback
 
 LINUX_ONLY: Final = frozenset(("chaos", "compile", "doctor", "reject-command", "service"))  # except `chaos inject`
 # These commands only make blocking requests to a running exchange.
@@ -90,8 +96,6 @@ def _only_replays(words: Sequence[str]) -> bool:
 
 
 def _repeat_if_compiled_code_failed(error: BaseException) -> None:
-    from node.host.native import fallback
-
     if failure := fallback.describe(error, fatal=True):
         print(f"qaexchange: {fallback.RESTARTING}: {failure}", file=sys.stderr)  # noqa: T201
         fallback.execute_interpreted()
@@ -139,27 +143,18 @@ def _run(words: Sequence[str]) -> int:
             return _serve(None, name, lifeline)
         case ["serve", "--node", name, "--config", config]:
             return _serve(Path(config), name, lifeline)
-    from node.cli.options import COMPLETION_VARIABLE
-    from node.cli.root import command
-
     if COMPLETION_VARIABLE in os.environ:
-        from typer.completion import completion_init  # type: ignore[attr-defined]
-
         completion_init()
-    command(words[0] if words else "")(args=words, prog_name="qaexchange")
+    root_command(words[0] if words else "")(args=words, prog_name="qaexchange")
     return 0
 
 
 def _serve(config: Path | None, name: str, lifeline: bool) -> int:
-    from node.cli.operations.serve import run
-
-    return run(config, name, lifeline=lifeline)
+    return serve.run(config, name, lifeline=lifeline)
 
 
 def _status(config: Path | None, words: Sequence[str]) -> int:
-    from node.cli.operations.status import run
-
-    return run(config, as_json="--json" in words, timeout_s=STATUS_TIMEOUT_S)
+    return status.run(config, as_json="--json" in words, timeout_s=STATUS_TIMEOUT_S)
 
 
 def _only_cause(error: BaseException) -> BaseException:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from copy import copy
 from importlib import import_module
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
+lazy from importlib.metadata import EntryPoint, entry_points
 
 import typer
 from typer.core import TyperGroup, TyperOption
@@ -15,9 +16,6 @@ from node.cli.operations import commands as operation_commands
 from node.cli.options import ADMINISTRATION, EXCHANGE, OPERATION, PROTOCOLS, TESTING
 from node.cli.storage import commands as storage_commands
 from node.cli.trading import commands as trading_commands
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
 
 COMMANDS: Final = "qaexchange.commands"  # entry point group through which other packages add commands
 HELP_OPTIONS: Final = ["-h", "--help"]
@@ -136,8 +134,6 @@ def _hide_flag_types(command: Any) -> Any:
 
 
 def _plugins() -> dict[str, EntryPoint]:
-    from importlib.metadata import entry_points
-
     return {entry_point.name: entry_point for entry_point in entry_points(group=COMMANDS)}
 
 

@@ -7,6 +7,8 @@ from decimal import Decimal
 from typing import Annotated, Any, Final
 
 import typer
+lazy from rich.console import Console
+lazy from rich.progress import Progress
 
 from node.cli.admin.previews import AccountLimit, DryRun, settlement_preview
 from node.cli.cluster import RequestFailed
@@ -107,9 +109,6 @@ def parse_price(text: str) -> SettlementPrice:
 
 def _wait(client: SyncClient, result: Settlement) -> Settlement:
     """Show a progress bar until the settlement finishes."""
-    from rich.console import Console
-    from rich.progress import Progress
-
     console = Console(stderr=True)
     with Progress(console=console, transient=True, disable=not console.is_terminal) as progress:
         bar = progress.add_task(f"settling {result.settlement_date}", total=result.total_accounts or None)

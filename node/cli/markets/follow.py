@@ -15,6 +15,10 @@ from node.cli import credentials
 from node.cli.options import AsOption, ConfigOption
 from node.cli.subcommands import group
 from node.host.errors import OperatorError
+lazy from node.host.runtime import logs
+lazy from node.prices.live.ctp_feed import CtpFeed, FeedLogin
+lazy from node.prices.live.ctp_library import MarketDataApi
+lazy from node.prices.live.follower import LiveMarket
 
 app = group("")
 
@@ -69,11 +73,6 @@ def follow(
     user: AsOption = None,
 ) -> None:
     """Play live prices from a CTP market data front until Ctrl-C. It opens no trading connection."""
-    from node.host.runtime import logs
-    from node.prices.live.ctp_feed import CtpFeed, FeedLogin
-    from node.prices.live.ctp_library import MarketDataApi
-    from node.prices.live.follower import LiveMarket
-
     for address in front:
         if not _FRONT.fullmatch(address):
             raise typer.BadParameter("use tcp://HOST:PORT", param_hint="--front")  # it might contain a password

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
+lazy from rich.console import RenderableType
 
 from api.render import objects as render
 from api.schemas.trading import PERIODS, day_number
@@ -13,11 +14,8 @@ from node.cli.output import table
 from node.recordings.model import Day
 from qaexchange import SyncClient
 from qaexchange.admin import ImportedDay, ImportedHistory
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from node.recordings.reader import Recording
+lazy from node.recordings.bar_paths import bars_of
+lazy from node.recordings.reader import Recording
 
 ADD: Final = "add"
 
@@ -71,8 +69,6 @@ def _plans(
     history: ImportedHistory, recording: Recording, days: list[Day], with_ticks: bool
 ) -> Iterator[tuple[str, int, int]]:
     """Yield the action, and the numbers of new bars and ticks, for each day."""
-    from node.recordings.bar_paths import bars_of
-
     stored, end_day = {day_number(one.trading_day): one for one in history.days}, day_number(history.end_day)
     for day in days:
         known = stored.get(day.trading_day, ImportedDay("", [], None))

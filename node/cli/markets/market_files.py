@@ -8,10 +8,12 @@ from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 import typer
+lazy from rich.console import Console
+lazy from rich.progress import Progress as ProgressBar
 
 from api.schemas.encoding import encode
 from node.cli.markets.read_options import with_read_options
@@ -23,9 +25,7 @@ from node.host.terminal.tables import Columns
 from node.recordings.model import Day, period_name
 from node.recordings.options import ReadOptions
 from node.recordings.report import Report
-
-if TYPE_CHECKING:
-    from node.recordings.reader import Progress, Recording
+lazy from node.recordings.reader import Progress, Recording, open_recording
 
 app = group("")
 
@@ -44,11 +44,8 @@ Files = Annotated[
 @contextmanager
 def progress_bar() -> Iterator[Progress]:
     """Yield a function that shows progress on standard error, if that is a terminal."""
-    from rich.console import Console
-    from rich.progress import Progress
-
     screen = Console(stderr=True)
-    with Progress(console=screen, transient=True, disable=not screen.is_terminal) as bar:
+    with ProgressBar(console=screen, transient=True, disable=not screen.is_terminal) as bar:
         task = bar.add_task("Reading", total=None)
         yield lambda step, done, total: bar.update(task, description=step, completed=done, total=total)
 
@@ -57,8 +54,6 @@ def read_files(paths: Sequence[Path], options: ReadOptions, *, split_series: boo
     """Open files of recorded ticks or bars, showing a progress bar. The caller must close the returned recording.
     Raises RecordingError.
     """
-    from node.recordings.reader import open_recording  # imports polars, which is slow
-
     with progress_bar() as progress:
         return open_recording(paths, options, progress, split_series=split_series)
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
 from itertools import groupby
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import msgspec
 import typer
@@ -29,9 +29,10 @@ from node.recordings.options import ReadOptions
 from node.recordings.report import NAMES_SHOWN
 from qaexchange import SyncClient
 from qaexchange.admin import ImportedDay, ImportRemoval, PastBar, PastTick
-
-if TYPE_CHECKING:
-    from node.recordings.reader import Recording
+lazy from node.recordings.bar_paths import bars_of
+lazy from node.recordings.contracts import hours
+lazy from node.recordings.imports import bar_commands, tick_commands
+lazy from node.recordings.reader import Recording
 
 app = group("")
 
@@ -201,8 +202,6 @@ def _names(names: Any) -> str:
 
 
 def _ends_early(day: Day) -> bool:
-    from node.recordings.contracts import hours
-
     if day.calendar is None:
         return False
     return day.last_ns + day.period * 10**9 < hours(day.calendar, day.trading_day).trading[-1][0]
@@ -217,8 +216,6 @@ class _Sender:
         self._client, self._recording, self._simulated, self._sent = client, recording, simulated, sent
 
     def send(self, name: str, days: list[Day], *, with_ticks: bool) -> Imported:
-        from node.recordings.imports import bar_commands
-
         # The client repeats a request whose answer is late. The second answer calls its rows old, so count from here.
         before = {day_number(day.trading_day): day for day in self._client.imported_history(name).days}
         result = Imported(name)
@@ -240,9 +237,6 @@ class _Sender:
         """Yield the bars of each trading day. If ticks are imported too, upload each day's ticks first, so that its
         files are parsed only once.
         """
-        from node.recordings.bar_paths import bars_of
-        from node.recordings.imports import tick_commands
-
         for day in days:
             if day.period or not with_ticks:
                 yield day.trading_day, self._recording.bars(day, period)

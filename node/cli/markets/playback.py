@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 
@@ -22,9 +22,9 @@ from node.recordings.model import Day
 from node.recordings.options import ReadOptions
 from qaexchange import SyncClient
 from qaexchange.bodies.admin.playback import Playback
-
-if TYPE_CHECKING:
-    from node.prices.playback.packing import Target
+lazy from node.prices.playback.disguise import Disguise
+lazy from node.prices.playback.packing import Packer, Target
+lazy from node.prices.playback.resolution import playable
 
 app = group("")
 
@@ -92,10 +92,6 @@ def play(
     ] = False,
 ) -> Playback:
     """Play recorded ticks or bars as orders on the running exchange, adding any contracts that it does not list."""
-    from node.prices.playback.disguise import Disguise
-    from node.prices.playback.packing import Packer
-    from node.prices.playback.resolution import playable
-
     status = client.playback()
     recorded_time = status.recorded_time
     if recorded_time and on is not None:
@@ -127,8 +123,6 @@ def _targets(client: SyncClient, days: Sequence[Day], on: str | None) -> dict[st
     Prices are shifted by whole ticks to the instrument's previous settlement price, unless they already fit the
     instrument's tick size and price limits.
     """
-    from node.prices.playback.packing import Target
-
     first_days = {day.contract.instrument_id: day for day in reversed(days)}
     if on is not None and len(first_days) > 1:
         raise RequestFailed(

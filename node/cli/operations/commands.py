@@ -12,6 +12,22 @@ import typer
 
 from node.cli import STATUS_TIMEOUT_S
 from node.cli.options import FIRST_STEPS, OPERATION, AsOption, ConfigOption
+lazy from node.cli.operations import check as check_command
+lazy from node.cli.operations import compile as compile_command
+lazy from node.cli.operations import completion as completion_command
+lazy from node.cli.operations import doctor as doctor_command
+lazy from node.cli.operations import init as init_command
+lazy from node.cli.operations import machines, up_play
+lazy from node.cli.operations import members as member_commands
+lazy from node.cli.operations import reset_admin_password as reset_admin_password_command
+lazy from node.cli.operations import rotate_keys as rotate_keys_command
+lazy from node.cli.operations import serve as serve_command
+lazy from node.cli.operations import status as status_command
+lazy from node.cli.operations import transfer as transfer_command
+lazy from node.cli.operations import up as up_command
+lazy from node.cli.operations import upgrade as upgrade_command
+lazy from node.cli.operations import version as version_command
+lazy from node.ops.local.layout import Layout
 
 app = typer.Typer()
 
@@ -48,18 +64,14 @@ def init(
 ) -> None:
     """Create the cluster's keys, certificates and administrator. The password is printed once."""
     if hosts is not None:
-        from node.cli.operations.machines import create_cluster
-
-        create_cluster(config, hosts, name, public)
+        machines.create_cluster(config, hosts, name, public)
         return
     if public:
         raise typer.BadParameter(
             "needs --hosts, because it applies only to a new cluster; in an existing cluster.toml, set [tls] names",
             param_hint="--public",
         )
-    from node.cli.operations.init import run
-
-    run(config, node)
+    init_command.run(config, node)
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -82,9 +94,7 @@ def join(
 
     All checks run before anything is written.
     """
-    from node.cli.operations.machines import join as run
-
-    run(bundle, to, replace=replace, formed=formed)
+    machines.join(bundle, to, replace=replace, formed=formed)
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -98,9 +108,7 @@ def completion(
 
     To enable it: source <(qaexchange completion bash)
     """
-    from node.cli.operations.completion import run
-
-    run(shell)
+    completion_command.run(shell)
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -122,9 +130,7 @@ def check(
 
     Exits with 0 only if a node can start with it on this machine.
     """
-    from node.cli.operations.check import run
-
-    raise typer.Exit(run(file or config, node))
+    raise typer.Exit(check_command.run(file or config, node))
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -140,9 +146,7 @@ def doctor(
 
     Exits with 0 if there are no errors, even if there are warnings.
     """
-    from node.cli.operations.doctor import run
-
-    raise typer.Exit(run(config, as_json=json, timeout_s=timeout))
+    raise typer.Exit(doctor_command.run(config, as_json=json, timeout_s=timeout))
 
 
 @app.command("rotate-keys", rich_help_panel=OPERATION)
@@ -166,9 +170,7 @@ def rotate_keys(
 
     Run this command three times; each run prints what to do next.
     """
-    from node.cli.operations.rotate_keys import run
-
-    run(config, force=force, links=certificates, retires=retire)
+    rotate_keys_command.run(config, force=force, links=certificates, retires=retire)
 
 
 @app.command("reset-admin-password", rich_help_panel=OPERATION)
@@ -187,9 +189,7 @@ def reset_admin_password(
 
     Run this on a node's machine: it uses the node's secrets instead of a login.
     """
-    from node.cli.operations.reset_admin_password import run
-
-    run(config, name, end_second_factor=end_second_factor)
+    reset_admin_password_command.run(config, name, end_second_factor=end_second_factor)
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -214,9 +214,7 @@ def serve(
     ] = None,
 ) -> None:
     """Run one node in the foreground until SIGINT or SIGTERM."""
-    from node.cli.operations.serve import run
-
-    raise typer.Exit(run(config, node, lifeline=lifeline, form_without=form_without or ()))
+    raise typer.Exit(serve_command.run(config, node, lifeline=lifeline, form_without=form_without or ()))
 
 
 @app.command(rich_help_panel=FIRST_STEPS, context_settings={"allow_extra_args": True, "ignore_unknown_options": True})
@@ -294,19 +292,14 @@ def up(
     ] = None,
 ) -> None:
     """Run the whole cluster on this machine, with a simulated market and a live status table, until Ctrl-C."""
-    from node.cli.operations.up import run
-    from node.ops.local.layout import Layout
-
     layout = Layout(nodes, port)
     more, recording = context.args if context is not None else [], None
     if play or history or speed or paused or restart or blind or mixed or more:
-        from node.cli.operations.up_play import parse_request
-
-        recording = parse_request(
+        recording = up_play.parse_request(
             play or [], history or [], speed, more, paused=paused, restart=restart, blind=blind, mixed=mixed
         )
     seconds = 0.0 if once else seconds
-    status = run(
+    status = up_command.run(
         config, demo=not no_demo, plain=plain, seconds=seconds, play=recording, classroom=classroom, layout=layout
     )
     raise typer.Exit(status)
@@ -325,9 +318,7 @@ def status(
 
     Exits with 0 only if the cluster can commit and the nodes' state hashes agree.
     """
-    from node.cli.operations.status import run
-
-    raise typer.Exit(run(config, as_json=json, timeout_s=timeout))
+    raise typer.Exit(status_command.run(config, as_json=json, timeout_s=timeout))
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -340,9 +331,7 @@ def transfer(
     user: AsOption = None,
 ) -> None:
     """Transfer leadership to another node (administrators only)."""
-    from node.cli.operations.transfer import run
-
-    run(config, node, user)
+    transfer_command.run(config, node, user)
 
 
 @app.command(rich_help_panel=OPERATION)
@@ -360,11 +349,9 @@ def upgrade(
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Activate the newest version of the exchange's rules, once every node runs this release (administrators only)."""
-    from node.cli.operations import upgrade as commands
-
     if rehearse is not None:
-        raise typer.Exit(commands.rehearse(rehearse, as_json=json))
-    commands.run(config, user, as_json=json)
+        raise typer.Exit(upgrade_command.rehearse(rehearse, as_json=json))
+    upgrade_command.run(config, user, as_json=json)
 
 
 members = typer.Typer(no_args_is_help=True, help="List, add, remove, replace and recover the nodes of the cluster.")
@@ -393,9 +380,7 @@ def list_members(
     config: ConfigOption = None, json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False
 ) -> None:
     """Show the current membership, as reported by the leader."""
-    from node.cli.operations import members as commands
-
-    commands.show(config, as_json=json)
+    member_commands.show(config, as_json=json)
 
 
 @members.command()
@@ -407,9 +392,7 @@ def add(
     wait: WaitOption = 120.0,
 ) -> None:
     """Add a node prepared with `qaexchange init --node`. Wait until it votes and has the history."""
-    from node.cli.operations import members as commands
-
-    commands.add(config, node, disk, wait, user)
+    member_commands.add(config, node, disk, wait, user)
 
 
 @members.command()
@@ -422,9 +405,7 @@ def bundle(
     config: ConfigOption = None,
 ) -> None:
     """Write a node's installation archive for `qaexchange join`, with a new certificate. Needs the CA key (ca.key)."""
-    from node.cli.operations.machines import bundle as run
-
-    run(config, node, host)
+    machines.bundle(config, node, host)
 
 
 @members.command()
@@ -435,9 +416,7 @@ def remove(
     accept_history_loss: HistoryLossOption = False,
 ) -> None:
     """Remove a node. If it is the leader, another node takes over."""
-    from node.cli.operations import members as commands
-
-    commands.remove(config, node, user, accept_history_loss)
+    member_commands.remove(config, node, user, accept_history_loss)
 
 
 @members.command()
@@ -451,9 +430,7 @@ def replace(
     accept_history_loss: HistoryLossOption = False,
 ) -> None:
     """Replace one node with another in a single membership change."""
-    from node.cli.operations import members as commands
-
-    commands.replace(config, old, new, disk, wait, user, accept_history_loss)
+    member_commands.replace(config, old, new, disk, wait, user, accept_history_loss)
 
 
 @members.command()
@@ -465,9 +442,7 @@ def recover(
     wait: WaitOption = 120.0,
 ) -> None:
     """Readmit a node that lost its disk, under the same name. Run this on that node's machine."""
-    from node.cli.operations import members as commands
-
-    commands.recover(config, node, disk, wait, user)
+    member_commands.recover(config, node, disk, wait, user)
 
 
 @app.command("compile", rich_help_panel=OPERATION)
@@ -476,14 +451,10 @@ def compile_exchange() -> None:
 
     Nodes do this automatically a minute after their first start.
     """
-    from node.cli.operations.compile import run
-
-    run()
+    compile_command.run()
 
 
 @app.command(rich_help_panel=OPERATION)
 def version() -> None:
     """Print the versions of qaexchange, PySyncObj and Python."""
-    from node.cli.operations.version import run
-
-    run()
+    version_command.run()

@@ -20,6 +20,7 @@ from node.ops.install import bundle as bundles
 from node.ops.install import hosts as machines
 from node.ops.install import join as install_join
 from node.ops.install import replaced_config
+lazy from node.host.terminal.tables import Columns
 
 
 class CannotJoin(OperatorError):
@@ -70,8 +71,6 @@ def _print_copy_command(path: Path, host: str) -> None:
 
 
 def _show_ports(nodes: tuple[NodeConfig, ...]) -> None:
-    from node.host.terminal.tables import Columns
-
     rows = []
     for node in nodes:
         rows.append([node.name, node.api.host, str(node.api.port), "clients and the other nodes", "HTTPS, WebSocket"])

@@ -24,6 +24,7 @@ from node.host.terminal.screen import console, print_json
 from node.ops.install.replaced_config import is_replaced_at_start
 from node.server.tasks.health.member_versions import MemberVersions
 from qaexchange.errors import ClientError
+lazy from node.host.terminal.tables import Columns
 
 POLL_S: Final = 0.5
 CONNECT_WAIT_S: Final = 1.0  # time for a new node to connect before its progress is first checked
@@ -41,8 +42,6 @@ def show(path: Path | None, *, as_json: bool) -> None:
         body = {"version": view.membership_version, "quorum": view.quorum_text, "members": view.members}
         print_json(msgspec.json.format(msgspec.json.encode(body), indent=2))
         return
-    from node.host.terminal.tables import Columns
-
     typer.echo(f"membership {view.membership_version}")
     rows = []
     for member in view.members:

@@ -16,6 +16,7 @@ from node.host.native import fallback
 from node.host.runtime import log_file, logs
 from node.host.runtime import parent_watch as lifelines
 from node.host.security import disk_identity
+lazy from node.server import app
 
 log = logging.getLogger(__name__)
 
@@ -38,9 +39,7 @@ def run(path: Path | None, name: str | None, *, lifeline: bool, form_without: Se
         lifelines.exit_with_parent()
         log_file.start_rotation(config.log_path(node.name))
     open_files.raise_limit(config)
-    from node.server.app import run_node
-
-    return run_node(config, node.name)
+    return app.run_node(config, node.name)
 
 
 def _without(config: ClusterConfig, own: str, absent: Sequence[str]) -> ClusterConfig:

@@ -14,6 +14,10 @@ from node.host.errors import SecretsError
 from node.host.status import leader_changes
 from node.host.status.cluster_status import NodeView, Overview, config_warnings, explain, look_once, releases
 from node.host.terminal.screen import console, print_json, say
+lazy from node.cli import credentials
+lazy from node.cli.cluster import RequestFailed
+lazy from node.cli.console.cluster_table import status_panel
+lazy from qaexchange import ClientError
 
 
 class NodeStatus(msgspec.Struct, frozen=True):
@@ -53,8 +57,6 @@ def run(path: Path | None, *, as_json: bool, timeout_s: float) -> int:
     if as_json:
         print_json(msgspec.json.format(msgspec.json.encode(describe(config, overview)), indent=2))
     else:
-        from node.cli.console.cluster_table import status_panel
-
         console().print(status_panel(overview))
         if _is_halted(overview):
             say("The market is halted. Run `qaexchange market resume --all` to resume trading.")
@@ -80,10 +82,6 @@ def _advice(config: ClusterConfig, timeout_s: float) -> str:
 
     `qaexchange status` never reveals this about other users.
     """
-    from node.cli import credentials
-    from node.cli.cluster import RequestFailed
-    from qaexchange import ClientError
-
     try:
         if os.environ.get(credentials.TOKEN) or (kept := credentials.load(config)) is None:
             return ""

@@ -13,7 +13,7 @@ from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, Self
+from typing import Final, Protocol, Self
 from urllib.parse import urlsplit
 
 import trio
@@ -44,9 +44,7 @@ from node.prices.playback import opening
 from node.server.up_hooks import demo_lock, fault_socket, node_faults
 from qaexchange.output_queue import OUTPUT
 from storage import system
-
-if TYPE_CHECKING:
-    from node.cli.operations.up_play import PlayRequest
+lazy from node.cli.operations.up_play import PlayRequest, prepare
 
 READY_TIMEOUT_S: Final = 120.0  # generous for busy machines; a node that exits ends the wait immediately
 REFRESH_S: Final = 1.0
@@ -80,8 +78,6 @@ def run(
     _warn_of_old_data(config)
     init.complete(config, brief=True)
     if play is not None:
-        from node.cli.operations.up_play import prepare
-
         config = prepare(config, play)
     # Report invalid secrets once here, rather than in every node's log.
     secrets.load_signing_keys(config)

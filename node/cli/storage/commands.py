@@ -11,6 +11,13 @@ from typing import Annotated, Literal
 import typer
 
 from node.cli.options import STORAGE, AsOption, ConfigOption, RewindSection, Source
+lazy from node.cli.storage import backup as backup_command
+lazy from node.cli.storage import backup_schedule, history, wal
+lazy from node.cli.storage import history_prune as history_prune_command
+lazy from node.cli.storage import reject_command as rejection
+lazy from node.cli.storage import restore as restore_command
+lazy from node.cli.storage import rewind as rewind_command
+lazy from node.cli.storage import verify as verify_command
 
 app = typer.Typer()
 
@@ -39,9 +46,7 @@ def backup(
         return
     if to is None:
         context.fail("Missing option '--to'.")
-    from node.cli.storage.backup import run
-
-    run(config, to=to, node=node, user=user)
+    backup_command.run(config, to=to, node=node, user=user)
 
 
 @backups.command("schedule")
@@ -93,11 +98,9 @@ def schedule_backups(
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object.")] = False,
 ) -> None:
     """Show the backup schedule and stored backups. With options, change the schedule in cluster.toml."""
-    from node.cli.storage.backup_schedule import parse_minutes, schedule
-
     given = {
         "to": to,
-        "every_minutes": None if every is None else parse_minutes(every),
+        "every_minutes": None if every is None else backup_schedule.parse_minutes(every),
         "keep_last": keep,
         "keep_days": keep_days,
         "log_every_seconds": log_every,
@@ -106,7 +109,7 @@ def schedule_backups(
         "region": region,
         "addressing": addressing,
     }
-    schedule(config, {key: value for key, value in given.items() if value is not None}, as_json=json)
+    backup_schedule.schedule(config, {key: value for key, value in given.items() if value is not None}, as_json=json)
 
 
 ExchangeOption = Annotated[
@@ -129,9 +132,7 @@ def fetch_backup(
     exchange: ExchangeOption = None,
 ) -> None:
     """Download a scheduled backup for `restore`. No node needs to be running."""
-    from node.cli.storage.backup_schedule import run_fetch
-
-    run_fetch(config, name, to, exchange)
+    backup_schedule.run_fetch(config, name, to, exchange)
 
 
 @backups.command("drill")
@@ -150,9 +151,7 @@ def drill_backups(
     exchange: ExchangeOption = None,
 ) -> None:
     """Test a scheduled backup: restore it in a scratch directory, replay it and compare state hashes."""
-    from node.cli.storage.backup_schedule import run_drill
-
-    run_drill(config, name, scratch, as_json=json, exchange=exchange)
+    backup_schedule.run_drill(config, name, scratch, as_json=json, exchange=exchange)
 
 
 @app.command(rich_help_panel=STORAGE)
@@ -199,9 +198,7 @@ def restore(
     exchange: ExchangeOption = None,
 ) -> None:
     """Create a new cluster from a backup or a node's data directory. Nothing is overwritten."""
-    from node.cli.storage.restore import run
-
-    run(source, config, to=to, until=until, id_jump=id_jump, secrets=secrets, exchange=exchange)
+    restore_command.run(source, config, to=to, until=until, id_jump=id_jump, secrets=secrets, exchange=exchange)
 
 
 @app.command(rich_help_panel=STORAGE)
@@ -224,9 +221,7 @@ def rewind(
     json: Annotated[bool, typer.Option("--json", help="Print one JSON object with all fields.")] = False,
 ) -> None:
     """Show accounts, orders, positions and instruments as of a log index. Read-only."""
-    from node.cli.storage.rewind import run
-
-    run(config, to=to, source_path=source, what=what or [], account=account, as_json=json)
+    rewind_command.run(config, to=to, source_path=source, what=what or [], account=account, as_json=json)
 
 
 @app.command("reject-command", rich_help_panel=STORAGE)
@@ -244,9 +239,7 @@ def reject_command(
 
     Run this on each machine while its nodes are stopped. It finds the command by replaying the log.
     """
-    from node.cli.storage.reject_command import run
-
-    run(config, node, force=force, yes=yes)
+    rejection.run(config, node, force=force, yes=yes)
 
 
 @app.command(rich_help_panel=STORAGE)
@@ -265,9 +258,7 @@ def verify(
 
     Exits with 1 at the first difference, or if the state breaks an invariant of the exchange.
     """
-    from node.cli.storage.verify import run
-
-    run(source, to=to, every=every, as_json=json)
+    verify_command.run(source, to=to, every=every, as_json=json)
 
 
 wal_app = typer.Typer(help="Inspect or verify a node's write-ahead log. Read-only.", no_args_is_help=True)
@@ -289,17 +280,13 @@ def wal_inspect(
     follow: Annotated[bool, typer.Option("--follow", help="Print entries as they are written, until Ctrl-C.")] = False,
 ) -> None:
     """Show the segment files or the entries of a node's write-ahead log. The node may be running."""
-    from node.cli.storage.wal import inspect
-
-    raise typer.Exit(inspect(directory, records=records, as_json=json, follow=follow))
+    raise typer.Exit(wal.inspect(directory, records=records, as_json=json, follow=follow))
 
 
 @wal_app.command("verify")
 def wal_verify(directory: LogDirectory) -> None:
     """Check a write-ahead log's checksums and entry order. If it is damaged, suggest a remedy and exit with 1."""
-    from node.cli.storage.wal import verify
-
-    raise typer.Exit(verify(directory))
+    raise typer.Exit(wal.verify(directory))
 
 
 history_app = typer.Typer(help="Verify, prune or rebuild a node's stored trading history.", no_args_is_help=True)
@@ -311,9 +298,7 @@ NodeDirectory = Annotated[Path, typer.Argument(metavar="NODE_DIR", help="A node'
 @history_app.command("verify")
 def history_verify(node_dir: NodeDirectory) -> None:
     """Check a node's trading history, and exit with 1 if data is damaged or missing. The node may be running."""
-    from node.cli.storage.history import verify
-
-    raise typer.Exit(verify(node_dir))
+    raise typer.Exit(history.verify(node_dir))
 
 
 @history_app.command("prune")
@@ -344,14 +329,10 @@ def history_prune(
     ] = False,
 ) -> None:
     """Export and delete the archived history of old trading days, to free disk space. The node may be running."""
-    from node.cli.storage.history_prune import run
-
-    run(node_dir, before, table or (), export, no_export=no_export, dry_run=dry_run)
+    history_prune_command.run(node_dir, before, table or (), export, no_export=no_export, dry_run=dry_run)
 
 
 @history_app.command("rebuild")
 def history_rebuild(node_dir: NodeDirectory) -> None:
     """Make a stopped node rebuild its history from its log and the other nodes at its next start."""
-    from node.cli.storage.history import rebuild
-
-    rebuild(node_dir)
+    history.rebuild(node_dir)

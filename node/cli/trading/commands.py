@@ -10,6 +10,11 @@ from typing import Annotated
 import typer
 
 from node.cli.options import EXCHANGE, FIRST_STEPS, PROTOCOLS, AsOption, ConfigOption
+lazy from node.cli.trading import changes as changes_command
+lazy from node.cli.trading import fix as fix_command
+lazy from node.cli.trading import login as login_command
+lazy from node.cli.trading import query as query_command
+lazy from node.cli.trading import tqsdk as tqsdk_command
 
 app = typer.Typer()
 
@@ -22,9 +27,7 @@ def tqsdk(
     config: ConfigOption = None,
 ) -> None:
     """Print the settings and a sample strategy for the TqSdk trading library, and run a local proxy to the leader."""
-    from node.cli.trading.tqsdk import run
-
-    run(config, user)
+    tqsdk_command.run(config, user)
 
 
 @app.command(rich_help_panel=PROTOCOLS)
@@ -43,9 +46,7 @@ def fix(
     config: ConfigOption = None,
 ) -> None:
     """Print QuickFIX settings that connect a FIX 4.4 client to the cluster's current leader."""
-    from node.cli.trading.fix import run
-
-    run(config, sender, drop_copy)
+    fix_command.run(config, sender, drop_copy)
 
 
 @app.command(rich_help_panel=FIRST_STEPS)
@@ -57,17 +58,13 @@ def login(
 
     The password is read from a prompt or a pipe.
     """
-    from node.cli.trading import login as commands
-
-    commands.login(config, name)
+    login_command.login(config, name)
 
 
 @app.command(rich_help_panel=EXCHANGE)
 def logout(config: ConfigOption = None) -> None:
     """Log out, revoking all of your sessions."""
-    from node.cli.trading import login as commands
-
-    commands.logout(config)
+    login_command.logout(config)
 
 
 @app.command(rich_help_panel=EXCHANGE)
@@ -75,9 +72,7 @@ def whoami(
     config: ConfigOption = None, json: Annotated[bool, typer.Option("--json", help="Print JSON.")] = False
 ) -> None:
     """Show the logged-in user; with --json, also the user's permissions."""
-    from node.cli.trading import login as commands
-
-    commands.whoami(config, as_json=json)
+    login_command.whoami(config, as_json=json)
 
 
 @app.command(rich_help_panel=EXCHANGE)
@@ -90,9 +85,7 @@ def query(
     json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
 ) -> None:
     """Query the trading history with SQL."""
-    from node.cli.trading.query import run
-
-    run(config, sql, user, as_json=json)
+    query_command.run(config, sql, user, as_json=json)
 
 
 @app.command(rich_help_panel=EXCHANGE)
@@ -109,6 +102,4 @@ def changes(
     user: AsOption = None,
 ) -> None:
     """Print every order, fill, cash movement and statement as JSON lines."""
-    from node.cli.trading.changes import run
-
-    run(config, after, tables, user, follow=follow, allow_gaps=allow_gaps)
+    changes_command.run(config, after, tables, user, follow=follow, allow_gaps=allow_gaps)

@@ -13,6 +13,10 @@ import typer
 from api.ctp.errors import SetupError
 from node.cli.options import AsOption, ConfigOption
 from node.host.errors import OperatorError
+lazy from api.ctp.interface import headers
+lazy from api.ctp.library import swap as library_files
+lazy from api.ctp.library.build import version_in
+lazy from node.cli.trading import ctp_front
 
 app = typer.Typer(
     add_completion=False, no_args_is_help=True, help="Let unmodified CTP programs trade on this exchange."
@@ -60,8 +64,6 @@ def run(
     user: AsOption = None,
 ) -> None:
     """Run a Linux program with this exchange in place of its broker. None of its files is changed."""
-    from node.cli.trading import ctp_front
-
     with reported():
         if not front:
             raise typer.Exit(ctp_front.run_program(config, program, user, account, strict=strict))
@@ -81,8 +83,6 @@ def serve(
     user: AsOption = None,
 ) -> None:
     """Run a front for other people's programs until Ctrl-C. It reads market data with your login."""
-    from node.cli.trading import ctp_front
-
     ctp_front.serve(config, user, host, port, strict=strict)
 
 
@@ -95,9 +95,6 @@ def learn(
     ] = None,
 ) -> None:
     """Add a version of CTP from its headers."""
-    from api.ctp.interface import headers
-    from api.ctp.library.build import version_in
-
     if version is None:
         files = [path for path in directory.glob("*thosttraderapi*") if path.suffix in (".so", ".dll")]
         found = {version_in(path.read_bytes()) for path in files if path.is_file()} - {None}
@@ -119,18 +116,14 @@ def swap(
     ] = None,
 ) -> None:
     """Replace a program's CTP libraries with ours, and keep the originals."""
-    from api.ctp.library import swap as files
-
     with reported():
-        files.swap(places, typer.echo, windows=None if system is None else system is System.WINDOWS)
+        library_files.swap(places, typer.echo, windows=None if system is None else system is System.WINDOWS)
     typer.echo("Set the program's fronts to this exchange's CTP front, and restart it. Swap again after an upgrade.")
 
 
 @app.command()
 def restore(places: Places) -> None:
     """Put back the CTP libraries that `swap` replaced."""
-    from api.ctp.library import swap as files
-
     with reported():
-        files.restore(places, typer.echo)
+        library_files.restore(places, typer.echo)
     typer.echo("After a restart, the program connects to the broker in its settings.")

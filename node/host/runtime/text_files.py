@@ -20,7 +20,7 @@ def text_of(data: bytes) -> str:
 
 
 def _not_utf8(data: bytes, line: int) -> ValueError:
-    codec = encodings.detect_for_names(data) or encodings.detect(data)
-    if codec.startswith("utf-8"):
+    codec = encodings.detect_for_names(data)
+    if codec is None or codec.startswith("utf-8"):
         return ValueError(f"line {line} is not UTF-8 text; correct it, and save it as UTF-8")
     return ValueError(f"line {line} is not UTF-8; the file seems to be {encodings.label(codec)}, so save it as UTF-8")

@@ -25,9 +25,7 @@ def _is_terminal(stream: TextIO) -> bool:
 
 def say(text: str, *, err: bool = False) -> None:
     """Print and flush text, neutralizing terminal control characters."""
-    import typer
-
-    typer.echo(plain(text), err=err)
+    print(plain(text), file=sys.stderr if err else sys.stdout, flush=True)
 
 
 def print_json(document: bytes) -> None:

@@ -44,6 +44,10 @@ def test_status_runs_without_the_packages_that_are_slow_to_import(tmp_path: Path
     assert found & {"trio", "typer", "pydantic", "websockets", *HTTP_CLIENT} == set()
 
 
+def test_printing_a_line_does_not_import_typer() -> None:
+    assert "typer" not in loaded("from node.cli.operations.status import say\nsay('the cluster is up')")
+
+
 def test_status_does_not_import_server_packages() -> None:
     assert loaded("import node.cli.operations.status") & {"cryptography", "pysyncobj", *HISTORY, *HTTP_SERVER} == set()
 

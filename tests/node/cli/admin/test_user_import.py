@@ -55,7 +55,7 @@ def money(node: Node) -> dict[str, int]:  # noqa: F811
 
 
 async def test_a_dry_run_shows_the_names_as_they_were_read(typed: Type, table: Path) -> None:  # noqa: F811
-    write(table.parent, "user,name,money\nliu,刘喆,100\n", "gbk")
+    write(table.parent, "用户名,姓名,资金\nliu,刘喆,100\n", "gbk")
     await typed(f"user import {table} --dry-run", says="刘喆")
 
 

@@ -23,8 +23,8 @@ def test_marks_and_line_endings_do_not_matter(encoding, ending):
 @pytest.mark.parametrize(
     ("word", "encoding", "says"),
     [
-        ("交易所", "gbk", "line 2 .* GBK"),
-        ("Zürich", "cp1252", "line 2 .* Windows-1252"),
+        ("上海期货交易所", "gbk", "line 2 .* GBK"),
+        ("Zürich", "cp1252", "line 2 is not UTF-8 text"),
         ("plain", "utf-16", "UTF-16"),
         ("plain", "utf-16-le", "UTF-16"),
         ("plain", "utf-32", "UTF-32"),
