@@ -34,4 +34,4 @@ jobs:
       - run: python -m pip install -c constraints.txt uv
       - run: python -m uv venv --python 3.15
       - run: python -m uv pip install --python .venv -c constraints.txt ".[dev]"
-      - run: python -m uv run --no-project --python .venv python -X utf8 -m pytest
+      - run: python -m uv run --no-project --python .venv python -m pytest

@@ -161,11 +161,6 @@ METRICS: Final = (
         ("members", lambda seen: _seconds(seen.context.security.peer_days_left()), ""),
         ("clients", lambda seen: _seconds(seen.context.security.api_days_left()), ""),
     ),
-    *_labelled(  # without it, the certificate alert in the rules that 0.19.0 wrote would never fire
-        "certificate_days_left", "shown_to", "days until the certificate expires, for the alert rules of 0.19.0",
-        ("members", lambda seen: seen.context.security.peer_days_left(), ""),
-        ("clients", lambda seen: seen.context.security.api_days_left(), ""),
-    ),
     MetricSpec("start time of the newest verified scheduled backup or backup downloaded from this node; absent if none",
                NodeSample.backup_s, metric="backup_timestamp_seconds"),
     MetricSpec("longest time that a log entry may have waited to be shipped; 0 if none waits, absent without shipping",

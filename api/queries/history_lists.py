@@ -19,18 +19,16 @@ from api.queries.busts import mark_busted
 from api.queries.history_pages import FETCHING_RETRY_MS, Match, Row, match, page, plain, rows_of, run_select
 from api.render import audit as audit_views
 from api.render import objects as render
+from api.render.fields import ALIVE_MAX, STATES
 from api.schemas.trading import PageQuery, PastQuery
 from node.exchange.events import AccountSettled, ExpiryClosed
 from node.exchange.funds.ledger import Account
 from node.exchange.queries import retained_expiries, statements
-from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE, RECENT_STATEMENTS_KEPT
+from node.exchange.types import MARKET_ACCOUNT, MONEY_SCALE, RECENT_STATEMENTS_KEPT, OrderState
 
 Accounts = list[str] | None  # the accounts whose rows are read; None means all
 
-_STATES: Final = {
-    "ACCEPTED": "Accepted", "PARTIALLY_FILLED": "PartiallyFilled", "FILLED": "Filled", "CANCELLED": "Cancelled",
-    "EXPIRED": "Expired",
-}  # fmt: skip
+_STATES: Final = {state.name: STATES[state] for state in OrderState}  # by their names in the history
 _STATEMENT_AMOUNTS: Final = (  # the columns of the amounts in `AccountSettled`, in its order
     "pre_balance", "deposit", "withdraw", "close_profit", "position_profit", "fee", "balance", "margin", "available",
 )  # fmt: skip
@@ -86,7 +84,7 @@ def order_body(context: ApiContext, row: Row) -> dict[str, Any]:
         "cancel_reason": row["reason"].lower() if row["reason"] else None,
         "insert_time_ns": row["inserted"],
         "update_time_ns": row["updated"],
-        "qifi_status": "ALIVE" if row["state"] in ("ACCEPTED", "PARTIALLY_FILLED") else "FINISHED",
+        "qifi_status": "ALIVE" if OrderState[row["state"]] <= ALIVE_MAX else "FINISHED",
     }
 
 

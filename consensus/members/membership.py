@@ -22,7 +22,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from consensus.errors import ChangeRefused
-from consensus.network.addresses import LOCALHOST, is_address, is_name
+from consensus.network.addresses import is_address, is_name
 from consensus.ports import AddMember, FormerMember, Member, MemberChange, RemoveMember
 from storage.added_fields import added_field, serialized_fields
 from storage.errors import LaterFormat
@@ -69,11 +69,6 @@ class Membership:
         hash without learning the disk id.
         """
         return " ".join(mark(member.name, member.disk) for member in self.members)
-
-    @cached_property
-    def names_hosts(self) -> bool:
-        """True if any member is addressed by host name rather than IP address."""
-        return any(map(names_host, self.members))
 
     def get(self, name: str) -> Member | None:
         return next((member for member in self.members if member.name == name), None)
@@ -249,11 +244,6 @@ def validate_member(member: Member) -> str | None:
     if not isinstance(member.port, int) or not 0 < member.port <= 65_535:
         return f"port = {member.port!r}: must be 1 to 65535"
     return None if isinstance(member.voter, bool) else f"voter = {member.voter!r}: must be true or false"
-
-
-def names_host(member: Member) -> bool:
-    """Return True if the member is addressed by host name, which releases before 0.5.0 cannot read."""
-    return member.host != LOCALHOST and not is_address(member.host)
 
 
 def encode(membership: Membership) -> bytes:

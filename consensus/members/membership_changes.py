@@ -12,7 +12,7 @@ log a change that the other does not know, with majorities that do not overlap (
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from consensus.errors import ChangeRefused, ChangeUncertain, ConsensusError
@@ -52,19 +52,13 @@ class MembershipChanges:
         heard_within_s: float,
         *,
         loopback_only: bool,
-        remembers: Callable[[], bool],
-        extends: Callable[[], bool],
     ) -> None:
         """Store the callbacks that membership changes need.
 
-        `append` writes a membership to the log, where it takes effect at once, and returns its index. `remembers`
-        returns True if all members can read a list of removed nodes. `extends` returns True if all can read host names
-        and token keys.
+        `append` writes a membership to the log, where it takes effect at once, and returns its index.
         """
         self.member_faults: Callable[[], Mapping[str, MemberFault]] = dict  # see `Health.member_faults`
         self.lacks: Callable[[Peer], int] = lambda peer: journal.last_index - peer.progress.acked  # `Transport.lacks`
-        self._remembers = remembers
-        self._extends = extends
         self._loopback_only = loopback_only
         self._me = me
         self._peer_set = peer_set
@@ -84,12 +78,6 @@ class MembershipChanges:
         if not self._peer_set.settled() or self._asked is not None:
             raise ChangeRefused(f"membership {before.version} is not committed yet; one change at a time, try again")
         after = change(before)
-        if after.names_hosts and not self._may_extend(before):
-            unreadable = [one for one in after.members if membership.names_host(one)]
-            raise ChangeRefused(
-                f"{unreadable[0].name}: {unreadable[0].host} is a host name, which releases before 0.5.0 cannot "
-                "read; run `qaexchange upgrade` first, or use its IP address"
-            )
         self._check_majority(before, after)
         self._check_addresses(after)
         self._asked = _PendingChange(self._log(before, after), term, after, now + timeout_s, done)
@@ -124,17 +112,9 @@ class MembershipChanges:
                     'TCP; use [tls] links = "mutual"'
                 )
 
-    def _may_extend(self, current: Membership) -> bool:
-        """Return True if all members run a release that can read host names and token keys in a membership entry. Older
-        releases stop on such an entry.
-
-        If the membership already contains host names, no member can be running an older release.
-        """
-        return self._extends() or current.names_hosts
-
     def _log(self, before: Membership, after: Membership) -> int:
         assert one_change(before, after)
-        return self._append(after if self._remembers() else replace(after, removed=before.removed))
+        return self._append(after)
 
     def lead(self, now: float) -> None:
         """Log the addresses and disk ids that members have reported, and promote learners that have caught up to
@@ -151,8 +131,6 @@ class MembershipChanges:
             return
         cards = [peer.card.member for peer in self._peer_set.members if peer.card is not None]
         reported = [*cards, self._me] if self._me.disk else cards
-        if not self._may_extend(current):
-            reported = [replace(info, token_key="") for info in reported if not membership.names_host(info)]
         described = current.described(reported)
         if described is not current:
             self._log(current, described)

@@ -184,12 +184,6 @@ class Lsm:
             or len(self._state.levels[0]) >= self._options.level0_tables_max
         )
 
-    def can_defer_compaction(self) -> bool:
-        """Return whether compaction can be postponed, because level 0 has enough spare capacity not to fill up while a
-        later compaction runs.
-        """
-        return len(self._state.levels[0]) < self._options.level0_tables_max // 4
-
     def compaction_urgency(self) -> float:
         """Return how urgently the running compaction must finish, from 0 to 1.
 
@@ -296,7 +290,7 @@ class Lsm:
     def compact_once(self, *, pace: Pace = unthrottled, hurry: bool = False) -> bool:
         """Run one compaction if an LSM level is over its size limit, and return whether one ran.
 
-        Set `hurry` during heavy writes. Level 0 is then skipped while it has room (`can_defer_compaction`), new
+        Set `hurry` during heavy writes. Level 0 is then skipped until it is a quarter full, new
         tables that reuse blocks get no Bloom filter (`TableWriter.copy`), and a compressed table that can be moved is
         not compressed again. Raises WriteFailed or DamagedHistory, with the tables unchanged.
         """

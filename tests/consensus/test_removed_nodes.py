@@ -13,7 +13,6 @@ import pytest
 
 from chaos.sim.node import SimNode
 from consensus.log import entry
-from consensus.members import membership
 from consensus.members.membership import Membership, mark
 from consensus.network import wire
 from consensus.network.peer_admission import PeerInfo, PeerRejection
@@ -157,14 +156,3 @@ def test_a_removed_node_remembers_its_removal_after_a_restart(tmp_path: Path) ->
                     cut(simulation, frozenset((name, node.name)))
                 simulation.restart(name)
                 assert simulation.nodes[name].core.status(None).removed is not None
-
-
-def test_removals_are_recorded_only_once_all_members_can_read_them(tmp_path: Path) -> None:
-    with calm(tmp_path) as (simulation, leader, (_, other)):
-        leader.core.changes._remembers = lambda: False
-        index = carry_out(simulation, leader, lambda m: m.removing(other.name)).index
-        found = entry.decode_membership(leader.journal.at(index)[0])
-        assert found.removed == () and b"removed" not in membership.encode(found)
-        leader.core.changes._remembers = lambda: True
-        add(simulation, leader, "d")
-        assert leader.core.peer_set.membership.removed == ()

@@ -112,14 +112,13 @@ async def test_promtool_objects_only_to_the_metric_for_the_last_releases_rules(t
         [promtool(), "check", "metrics"], stdin=text, capture_stdout=True, capture_stderr=True, check=False
     )
     objections = re.findall(r"^qaexchange_(\w+)", (linted.stdout + linted.stderr).decode(), re.MULTILINE)
-    assert set(objections) == {"certificate_days_left"}
+    assert objections == []
     values = {
         (sample.name.removeprefix("qaexchange_"), *sample.labels.values()): sample.value
         for family in text_string_to_metric_families(text.decode())
         for sample in family.samples
     }
     assert values["certificate_remaining_seconds", "members"] == 8_640_000
-    assert values["certificate_days_left", "members"] == 100
     assert values["commit_latency_seconds", "99"] >= values["commit_latency_seconds", "50"] > 0
     assert values["archive_files",] == 0
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 
 from api.identity.names import NewNames
-from node.cli.admin.import_requests import current_leader, user_request_id
+from node.cli.admin.import_requests import user_request_id
 from node.cli.admin.import_rows import CellError, ImportUser, raise_errors
 from qaexchange import SyncClient
 from qaexchange.bodies.admin.imports import ROWS_MAX, CheckedRow, RowToCheck
@@ -73,8 +73,7 @@ def _check(client: SyncClient, wanted: list[ImportUser], secret: bytes) -> tuple
     unique_contacts = False
     for start in range(0, len(rows), ROWS_MAX):
         batch = rows[start : start + ROWS_MAX]
-        with current_leader():
-            response = client.check_import(batch)
+        response = client.check_import(batch)
         unique_contacts = response.unique_contacts
         for row, result in zip(batch, response.rows, strict=True):
             checked[row["username"]].append(result)

@@ -7,13 +7,11 @@ mistaken for the imported user and receive the deposit.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from typing import Final
 
 from api.identity.normalization import canonical_name
-from node.cli.cluster import RequestFailed
 from node.cli.credentials import state_dir
 from node.host.errors import SecretsError
 from node.host.runtime import entropy
@@ -51,20 +49,6 @@ def user_request_id(username: str, secret: bytes) -> str:
     return f"table:{blake2b(message, digest_size=16, key=secret).hexdigest()}"
 
 
-@contextmanager
-def current_leader() -> Iterator[None]:
-    """Explain the error of a leader that does not have the routes for imports. Raises RequestFailed."""
-    try:
-        yield
-    except ClientError as error:
-        if error.name != "ROUTE_NOT_FOUND":
-            raise
-        raise RequestFailed(
-            "the leader runs a release before 0.20.0, which cannot take this import. Upgrade the nodes, and run the "
-            "same command again; nothing is imported twice"
-        ) from None
-
-
 def send_rows[Row, Done](
     send: Callable[[Sequence[Row]], list[Done]], rows: Sequence[Row], lines: Sequence[int]
 ) -> list[Done]:
@@ -75,8 +59,7 @@ def send_rows[Row, Done](
     results: list[Done] = []
     while (start := len(results)) < len(rows):
         try:
-            with current_leader():
-                results += send(rows[start : start + ROWS_MAX])
+            results += send(rows[start : start + ROWS_MAX])
         except ClientError:
             advice = "Run the same command again to resume; nothing is imported twice"
             say(f"Stopped at line {lines[start]}. {advice}.", err=True)

@@ -107,13 +107,12 @@ class Rules(NamedTuple):
     closes_any: bool = False  # conditional orders may use the offset CLOSEANY
     names_credits: bool = False  # HistoryClosed reports the settled profit of closed lots
     changes_conditionals: bool = False  # ModifyConditional
-    remembers_removed: bool = False  # membership entries, which are not commands, list removed nodes
     fair_shares: bool = False  # per-user quotas and eviction (`quotas`)
     debts_bind: bool = False  # an account's debt restricts its owner; the insurance fund exists
     has_bands: bool = False  # SetPriceBand
     keeps_logins: bool = False  # login sessions, API keys and failures per address (`logins`)
     unique_contacts: bool = True  # a phone number or email address belongs to the first user who sets it
-    extends_members: bool = False  # membership entries have fields that releases before 0.5.0 cannot read
+    extends_members: bool = False  # membership entries have each node's token key
     ids_by_asker: bool = False  # administrators use their own request ids when acting for other users
     has_factors: bool = False  # two-factor authentication (`two_factor`)
     tells_new_places: bool = False  # NewPlaceSeen
@@ -296,7 +295,6 @@ FOUR: Final = THREE._replace(
         "administrators and account owners have separate request ids (previously: one could use up the other's)",
     ),
     changes_conditionals=True,
-    remembers_removed=True,
     fair_shares=True,
     debts_bind=True,
     has_bands=True,

@@ -25,31 +25,33 @@ def due_ns(state: State) -> int:
     """
     if state.playback.recorded_time:
         return _due_in_recorded_time(state)
-    due = [
-        moment
-        for moment in (
-            sessions.due_ns(state),
-            settlement.due_ns(state),
-            change_steps.due_ns(state),
-            market_halt.due_ns(state),
-            market_opening.due_ns(state),
-            triggers.due_ns(state),
-            risk_monitor.due_ns(state),
-            liquidation.due_ns(state),
-            debtor_orders.due_ns(state),
-            restored_freezes.due_ns(state),
-            cancel_on_disconnect.due_ns(state),
-            closed_accounts.due_ns(state),
-            contest_progress.due_ns(state),
-        )
-        if moment
-    ]
-    return min(due, default=0)
+    return _earliest([*_steps_due_ns(state), closing_due_ns(state), _wall_clock_due_ns(state)])
 
 
 def closing_due_ns(state: State) -> int:
     """Return the time at which conditional orders, risk checks or liquidations are next due, or 0 if none is."""
-    moments = triggers.due_ns(state), risk_monitor.due_ns(state), liquidation.due_ns(state)
+    return _earliest([triggers.due_ns(state), risk_monitor.due_ns(state), liquidation.due_ns(state)])
+
+
+def _steps_due_ns(state: State) -> list[int]:
+    """Return the due time of each kind of work that follows the exchange's clock, except for `closing_due_ns`."""
+    return [
+        sessions.due_ns(state),
+        settlement.due_ns(state),
+        change_steps.due_ns(state),
+        market_halt.due_ns(state),
+        market_opening.due_ns(state),
+        contest_progress.due_ns(state),
+        debtor_orders.due_ns(state),
+        restored_freezes.due_ns(state),
+    ]
+
+
+def _wall_clock_due_ns(state: State) -> int:
+    return _earliest([cancel_on_disconnect.due_ns(state), closed_accounts.due_ns(state)])
+
+
+def _earliest(moments: list[int]) -> int:
     return min([ns for ns in moments if ns], default=0)
 
 
@@ -60,20 +62,10 @@ def _due_in_recorded_time(state: State) -> int:
     Only PlayMoment advances that clock, so AdvanceClock is needed just for unfinished work and for the timers that use
     wall-clock time.
     """
-    for moment in (
-        sessions.due_ns(state),
-        settlement.due_ns(state),
-        change_steps.due_ns(state),
-        market_halt.due_ns(state),
-        market_opening.due_ns(state),
-        closing_due_ns(state) if contest_market.has_private_round(state) else triggers.due_ns(state),
-        contest_progress.due_ns(state),
-        debtor_orders.due_ns(state),
-        restored_freezes.due_ns(state),
-    ):
-        if 0 < moment <= state.time_ns:
-            return state.real_ns
-    return min((ns for ns in (cancel_on_disconnect.due_ns(state), closed_accounts.due_ns(state)) if ns), default=0)
+    closing_ns = closing_due_ns(state) if contest_market.has_private_round(state) else triggers.due_ns(state)
+    if 0 < _earliest([*_steps_due_ns(state), closing_ns]) <= state.time_ns:
+        return state.real_ns
+    return _wall_clock_due_ns(state)
 
 
 def advance_clock(state: State, command: AdvanceClock, raw: bytes, events: list[Event]) -> None:

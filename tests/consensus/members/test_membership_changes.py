@@ -460,21 +460,12 @@ def without(name: str, membership: Membership) -> Membership:
     return membership.removing(name)
 
 
-def test_a_host_name_is_logged_only_once_all_members_can_read_it(tmp_path: Path) -> None:
+def test_the_leader_logs_what_a_member_reports(tmp_path: Path) -> None:
     with calm(tmp_path) as (simulation, leader, (_, other)):
-        leader.core.changes._extends = lambda: False
         named = replace(member(simulation, other.name), host="node-x.example.com")
         peer = leader.core.peer_set.peers[other.name]
         assert peer.card is not None
-        peer.card = replace(peer.card, member=named)  # as if its configuration had changed
-        simulation.run_calmly(0.5)
-        assert not leader.core.peer_set.membership.names_hosts
-        with pytest.raises(ChangeRefused, match="is a host name, which releases before"):
-            ask(leader, lambda m: m.adding(Member("d", "node-d", 4, "http://d", "disk-d")))
         peer.card = replace(peer.card, member=replace(member(simulation, other.name), token_key="public"))
-        simulation.run_calmly(0.5)
-        assert not any(one.token_key for one in leader.core.peer_set.membership.members)
-        leader.core.changes._extends = lambda: True
         simulation.run_calmly(0.5)
         assert leader.core.peer_set.membership.get(other.name).token_key == "public"
         # Peer info on plain connections has no key.

@@ -25,8 +25,8 @@ def test_ordinary_numbers_are_exact(text: str, value: str) -> None:
     ("text", "readings"),
     [
         ("1000,50", "1000.50 or 100050"), ("12,5", "12.5 or 125"), ("1.000,50", "1000.50 or 1.00050"),
-        ("0,500", "0.500 or 500"), ("1,00", "1.00 or 100"), ("1,000,5", "1000.5 or 10005"), ("10,0000", "10.0000 or 100000"),
-        ("0,5", "0.5 or 5"),
+        ("1,00", "1.00 or 100"), ("1,000,5", "1000.5 or 10005"), ("10,0000", "10.0000 or 100000"),
+        ("0,5", "0.5 or 5"), ("0,500", "0.500 or 500"),
     ],
 )  # fmt: skip
 def test_ambiguous_comma_is_rejected_with_both_readings(text: str, readings: str) -> None:

@@ -21,7 +21,7 @@ interface Payment {
 
 interface EqualPayments {
   recent: Flow[] // of the last 24 hours, newest first
-  seenIndex: number | undefined // the list is complete up to here; a leader of 0.19.0 neither says nor accepts it
+  seenIndex: number // the list is complete up to here
 }
 
 const creditOf = ({ transaction_type, amount }: Flow) =>
@@ -32,7 +32,7 @@ async function findEqual({ account_id, credit }: Payment): Promise<EqualPayments
   try {
     const { state_time_ns } = await call<{ state_time_ns: number }>('GET', '/api/time') // a recording has its own dates
     const path = `/api/account/${account_id}/transactions?page_size=${PAGE_SIZE}&start_ns=${state_time_ns - DAY_NS}`
-    const { records, applied_index } = await call<{ records: Flow[]; applied_index?: number }>('GET', path)
+    const { records, applied_index } = await call<{ records: Flow[]; applied_index: number }>('GET', path)
     const recent = records.filter((flow) => creditOf(flow) === credit)
     return { recent, seenIndex: applied_index }
   } catch (error) {

@@ -1,8 +1,7 @@
 """Asks the other cluster members which release they run, and which version of the exchange's rules (rules level) they
 support.
 
-Raising the rules level is irreversible, so every member is asked first, through `GET /api/cluster`. Release 0.1.0 omits
-the field and supports only level 1.
+Raising the rules level is irreversible, so every member is asked first, through `GET /api/cluster`.
 """
 
 from __future__ import annotations
@@ -33,8 +32,8 @@ class _Rules(msgspec.Struct, frozen=True):
 
 
 class _Data(msgspec.Struct, frozen=True):
-    release: str = rules.FIRST.release
-    rules: _Rules = _Rules(rules.FIRST.level)
+    release: str
+    rules: _Rules
     disk_room: str = ""
     role: str = ""
     backups: ScheduledBackups | None = None

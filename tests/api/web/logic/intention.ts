@@ -213,14 +213,13 @@ test('an unanswered attempt that a confirmed one has replaced is not mentioned a
   assert.equal(callsPaymentOwn(), false)
 })
 
-for (const applied_index of [12, undefined])
-  test(`a payment has the condition ${applied_index} if the leader's list has that index`, async () => {
-    const conditions: unknown[] = []
-    exchange.answer = (request, body) => {
-      if (request.startsWith('GET')) return { state_time_ns: 1.8e18, records: [], applied_index }
-      conditions.push(body.unless_equal_after)
-      return {}
-    }
-    await payAgain()
-    assert.deepEqual(conditions, [applied_index])
-  })
+test("a payment has the index of the leader's list as its condition", async () => {
+  const conditions: unknown[] = []
+  exchange.answer = (request, body) => {
+    if (request.startsWith('GET')) return { state_time_ns: 1.8e18, records: [], applied_index: 12 }
+    conditions.push(body.unless_equal_after)
+    return {}
+  }
+  await payAgain()
+  assert.deepEqual(conditions, [12])
+})

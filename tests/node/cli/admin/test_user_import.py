@@ -147,13 +147,6 @@ async def test_an_import_of_the_last_release_is_resumed(typed, node, table):  # 
     assert money(node) == {"ada/main": 1, "eve/main": 2}
 
 
-async def test_a_leader_of_the_last_release_is_named_as_the_cause(typed, node, table, monkeypatch):  # noqa: F811
-    endpoint = SyncClient.check_import.start
-    monkeypatch.setattr(endpoint, "path", "/admin/unknown-to-this-leader")
-    await typed(f"user import {table}", status=1, stdin=Lines, says="the leader runs a release before 0.20.0")
-    assert len(node.machine.users) == 1 and not table.with_name("people.passwords.csv").exists()
-
-
 @pytest.mark.parametrize(
     ("rows", "says"),
     [

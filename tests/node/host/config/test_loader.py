@@ -181,7 +181,7 @@ def test_invalid_toml_is_reported_with_its_line(refusal):
 
 
 def test_invalid_utf8_is_rejected(refusal):
-    assert refusal(b'[cluster]\nid = "\xff"\n').startswith("line 2 is not UTF-8; ")
+    assert refusal(b'[cluster]\nid = "\xff"\n').startswith("line 2 is not UTF-8 text")
 
 
 def test_bom_and_crlf_are_accepted(tmp_path: Path) -> None:
@@ -206,7 +206,7 @@ def test_replaced_initial_member_may_be_omitted(write):
 
 @pytest.mark.parametrize(("encoding", "name"), [("utf-16", "UTF-16"), ("utf-32", "UTF-32"), ("gbk", "GBK")])
 def test_other_encodings_are_named_in_the_error(refusal, encoding: str, name: str) -> None:
-    reported = refusal('[cluster]\nid = "t"  # 交易所\n'.encode(encoding))
+    reported = refusal('[cluster]\nid = "t"  # 上海期货交易所\n'.encode(encoding))
     assert name in reported and "save it as UTF-8" in reported
 
 

@@ -1,4 +1,4 @@
-"""Querying the members' supported rules levels. Release 0.1.0 reports none and counts as level 1."""
+"""Querying the members' supported rules levels."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from api.errors import ApiError
 from api.ports import MemberHistory, MemberRules
 from api.rest.rules import check
 from consensus.ports import Member
-from node.exchange.levels.rules import LEVELS, NEWEST
+from node.exchange.levels.rules import NEWEST
 from node.server.tasks.health import member_versions
 from node.server.tasks.health.member_versions import MemberVersions
 
-OF_0_1_0 = {"success": True, "data": {"cluster_id": "local", "node": "n1", "role": "follower", "term": 3}}
+OF_LAST = {"data": {"release": "0.20.0", "rules": {"known": 15}}}
 RULES = {"level": 1, "known": NEWEST.level, "next": ""}
 OF_NOW = {"success": True, "data": {"node": "n2", "release": "9.8.7", "rules": RULES}}
 NO_HISTORY = MemberHistory(0, 0)
@@ -48,30 +48,28 @@ def versions_of(**urls: str) -> MemberVersions:
 
 
 async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
-    async with answering(200, OF_0_1_0) as old, answering(200, OF_NOW) as new, answering(503, {}) as busy:
+    async with answering(200, OF_LAST) as old, answering(200, OF_NOW) as new, answering(503, {}) as busy:
         with trio.socket.socket() as closed:
             await closed.bind(("127.0.0.1", 0))  # bound but not listening, so connections are refused
             gone = f"http://127.0.0.1:{closed.getsockname()[1]}"
             reported = await versions_of(old=old, new=new, busy=busy, gone=gone).ask()
     assert reported[:3] == [
-        MemberRules("old", "0.1.0", 1, history=NO_HISTORY),
+        MemberRules("old", "0.20.0", 15, history=NO_HISTORY),
         MemberRules("new", "9.8.7", NEWEST.level, history=NO_HISTORY),
         MemberRules("busy", problem="responds with HTTP status 503"),
     ]
     assert (reported[3].known, reported[3].problem) == (0, "does not answer (ConnectError)")
-    check(LEVELS[1], reported[1:2])
+    check(NEWEST, reported[1:2])
     with pytest.raises(ApiError) as refused:
-        check(LEVELS[1], reported)
+        check(NEWEST, reported)
     text = str(refused.value)
-    assert (
-        "old runs 0.1.0, which supports up to level 1; busy responds with HTTP status 503; gone does not answer" in text
-    )
+    assert "old runs 0.20.0, which supports up to level 15; busy responds with HTTP status 503; gone does not" in text
     assert "new runs" not in text
 
 
 async def test_new_cluster_uses_the_highest_level_common_to_responding_members(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member_versions, "BOOTSTRAP_WAIT_S", 0.3)
-    async with answering(200, OF_0_1_0) as old, answering(200, OF_NOW) as new, answering(503, {}) as starting:
+    async with answering(200, OF_LAST) as old, answering(200, OF_NOW) as new, answering(503, {}) as starting:
         assert await versions_of(old=old, new=new).initial_rules_level() == 1
         assert await versions_of(new=new).initial_rules_level() == NEWEST.level
         assert await versions_of(new=new, starting=starting).initial_rules_level() == NEWEST.level
