@@ -5,6 +5,8 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <semaphore.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/time.h>
 #include <time.h>
@@ -15,12 +17,26 @@
     if (!real)                     \
         real = dlsym(RTLD_NEXT, #name)
 
+static long offset_s = OFFSET_S;
+
+/* Installers and their child processes keep the real clock, or they would reject the registry's certificate. */
+__attribute__((constructor)) static void spare_installers(int count, char **words)
+{
+    static const char *const installers[] = {"uv", "pip", "npm", "npm-cli.js"};
+    for (int place = 0; place < count && place < 3; place++) /* as in `python -m pip` */
+        for (size_t number = 0; number < sizeof installers / sizeof *installers; number++)
+            if (!strcmp(basename(words[place]), installers[number])) {
+                offset_s = 0;
+                unsetenv("LD_PRELOAD");
+            }
+}
+
 int clock_gettime(clockid_t clock, struct timespec *now)
 {
     FIND_REAL(clock_gettime);
     int failed = real(clock, now);
     if (!failed && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
-        now->tv_sec += OFFSET_S;
+        now->tv_sec += offset_s;
     return failed;
 }
 
@@ -29,7 +45,7 @@ int gettimeofday(struct timeval *restrict now, void *restrict zone)
     FIND_REAL(gettimeofday);
     int failed = real(now, zone);
     if (!failed)
-        now->tv_sec += OFFSET_S;
+        now->tv_sec += offset_s;
     return failed;
 }
 
@@ -46,15 +62,15 @@ time_t time(time_t *result)
 int sem_timedwait(sem_t *restrict semaphore, const struct timespec *restrict deadline)
 {
     FIND_REAL(sem_timedwait);
-    struct timespec real_deadline = {deadline->tv_sec - OFFSET_S, deadline->tv_nsec};
+    struct timespec real_deadline = {deadline->tv_sec - offset_s, deadline->tv_nsec};
     return real(semaphore, &real_deadline);
 }
 
 /* Older files keep their time, so Python's cached bytecode stays valid. So do files whose time a program has set. */
 static int shift_file_time(int failed, struct stat64 *status)
 {
-    if (!failed && status->st_mtime >= START_S && status->st_mtime <= time(NULL) - OFFSET_S)
-        status->st_mtime += OFFSET_S;
+    if (!failed && status->st_mtime >= START_S && status->st_mtime <= time(NULL) - offset_s)
+        status->st_mtime += offset_s;
     return failed;
 }
 

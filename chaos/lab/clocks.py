@@ -6,6 +6,7 @@ monotonic sleeps of Python 3.11 fail with EINVAL or never return.
 
 from __future__ import annotations
 
+import os
 import shutil
 import struct
 import subprocess
@@ -42,7 +43,8 @@ def wrong_clock(library: Path, offset: Path) -> dict[str, str]:
     process shift its clock by that file's value.
     """
     offset.write_bytes(_OFFSET.pack(0))
-    return {"LD_PRELOAD": str(library), "QAEXCHANGE_CHAOS_CLOCK": str(offset)}
+    preloaded = ":".join(filter(None, [str(library), os.environ.get("LD_PRELOAD")]))
+    return {"LD_PRELOAD": preloaded, "QAEXCHANGE_CHAOS_CLOCK": str(offset)}
 
 
 def set_clock(offset: Path, seconds: int) -> None:

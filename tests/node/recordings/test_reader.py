@@ -350,7 +350,9 @@ def test_what_cannot_be_known_is_asked_for(read, content, error, options):
         pytest.param(feather(BARS)[:-20], "the Feather file cannot be read", id="cut Feather file"),
         pytest.param(workbook(BARS.replace("801", "-1")), r"data.csv/Sheet1, line 4, column 7", id="bad cell"),
         (gzip.compress(BARS.encode())[:-20], "damaged or incomplete"),
-        pytest.param(zstd.compress(BARS.encode()) + zstd.compress(BARS.encode())[:-20], "damaged or incomplete", id="cut zstd"),
+        pytest.param(
+            zstd.compress(BARS.encode()) + zstd.compress(BARS.encode())[:-20], "damaged or incomplete", id="cut zstd"
+        ),
         (BARS.replace("3906", "3906.5"), r"line 3, column 4 \(high\): 3906.5 is not a multiple .* --tick"),
         (BARS.replace("high,low", "low,high"), r"line 2, column 5 \(high\): the open and the close must lie between"),
         (BARS.replace("801", "8,01"), "line 3, column 8: expected 7 cells, found 8"),

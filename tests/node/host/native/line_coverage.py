@@ -68,8 +68,15 @@ def _instrument(source: Path) -> None:
         lines = files.setdefault(file, (source / file).read_bytes().split(b"\n"))
         lines[line - 1] = lines[line - 1][:column] + b"HITS[%d] = 1; " % number + lines[line - 1][column:]
     for file, lines in files.items():
-        lines[lines.index(FUTURE)] += b"; from tests.node.host.native.hits import HITS"
+        lines[_first_import_end(lines) - 1] += b"; from tests.node.host.native.hits import HITS"
         (source / file).write_bytes(_FINAL.sub(rb"\1 =", b"\n".join(lines)))
+
+
+def _first_import_end(lines: list[bytes]) -> int:
+    """Return the last line of the future import, or else of the docstring. Another import may follow on that line."""
+    if FUTURE in lines:
+        return lines.index(FUTURE) + 1
+    return ast.parse(b"\n".join(lines)).body[0].end_lineno
 
 
 def build(folder: Path) -> int:

@@ -70,7 +70,7 @@ async def test_every_member_is_queried_and_each_failure_is_reported() -> None:
 async def test_new_cluster_uses_the_highest_level_common_to_responding_members(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member_versions, "BOOTSTRAP_WAIT_S", 0.3)
     async with answering(200, OF_LAST) as old, answering(200, OF_NOW) as new, answering(503, {}) as starting:
-        assert await versions_of(old=old, new=new).initial_rules_level() == 1
+        assert await versions_of(old=old, new=new).initial_rules_level() == 15
         assert await versions_of(new=new).initial_rules_level() == NEWEST.level
         assert await versions_of(new=new, starting=starting).initial_rules_level() == NEWEST.level
         assert await versions_of().initial_rules_level() == NEWEST.level
