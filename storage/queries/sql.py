@@ -14,6 +14,7 @@ import sqlglot
 from sqlglot import exp
 from sqlglot.dialects.postgres import Postgres
 from sqlglot.errors import SqlglotError
+from sqlglot.parsers.postgres import PostgresParser
 
 from storage.history import BY_NAME, TABLES, UNIONS
 from storage.queries.literals import NameResolver
@@ -22,7 +23,6 @@ from storage.queries.sql_errors import NO_ASOF_JOIN, syntax_error
 from storage.queries.sql_scopes import BY_POSITION, has_no_ties, resolve
 from storage.queries.sql_types import BadSql as BadSql
 
-DIALECT: Final = "postgres"
 TEXT_MAX: Final = 20_000  # characters
 NODES_MAX: Final = 2_000
 TABLES_MAX: Final = 8  # table references in one statement
@@ -63,8 +63,16 @@ _INSTEAD: Final[dict[type, str]] = {
 _KNOWN: Final = frozenset((*BY_NAME, *UNIONS, *(name for table in TABLES for name in table.names)))
 
 
-class _Input(Postgres):
-    """PostgreSQL's dialect, with subscripts left as they are written."""
+class SqlDialect(Postgres):
+    """PostgreSQL's dialect, with ANTI JOIN and SEMI JOIN."""
+
+    class Parser(PostgresParser):  # type: ignore[override]
+        # PostgreSQL would take such a keyword for the table's alias, and run an inner join.
+        TABLE_ALIAS_TOKENS = PostgresParser.TABLE_ALIAS_TOKENS & sqlglot.Parser.TABLE_ALIAS_TOKENS
+
+
+class _Input(SqlDialect):
+    """Our dialect, with subscripts left as they are written."""
 
     INDEX_OFFSET = 0
 
@@ -179,7 +187,7 @@ def _check_node(node: exp.Expr) -> None:
             raise BadSql(f"function {str(node.this)[:40]!r} is not allowed")
     elif type(node) not in ALLOWED and type(node) not in FUNCTIONS:
         instead = _INSTEAD.get(type(node), "the SQL page of the manual lists what is")
-        raise BadSql(f"{node.key.upper()} is not allowed (at {node.sql(dialect=DIALECT)[:60]!r}); {instead}")
+        raise BadSql(f"{node.key.upper()} is not allowed (at {node.sql(dialect=SqlDialect)[:60]!r}); {instead}")
 
 
 def _table(node: exp.Table, tables: Collection[str], own: Collection[str]) -> str | None:
@@ -188,16 +196,16 @@ def _table(node: exp.Table, tables: Collection[str], own: Collection[str]) -> st
     """
     if not isinstance(node.this, exp.Identifier):
         raise BadSql(
-            f"FROM {node.sql(dialect=DIALECT)[:60]}: only names of tables are allowed here, not functions or "
+            f"FROM {node.sql(dialect=SqlDialect)[:60]}: only names of tables are allowed here, not functions or "
             "other expressions"
         )
     if node.args.get("db") or node.args.get("catalog"):
         raise BadSql(
-            f"FROM {node.sql(dialect=DIALECT)[:60]}: tables have no schema; write the table name without a prefix"
+            f"FROM {node.sql(dialect=SqlDialect)[:60]}: tables have no schema; write the table name without a prefix"
         )
     extra = [key for key, value in node.args.items() if value and key not in ("this", "alias", "joins")]
     if extra:
-        raise BadSql(f"FROM {node.sql(dialect=DIALECT)[:60]}: {extra[0]} is not allowed")
+        raise BadSql(f"FROM {node.sql(dialect=SqlDialect)[:60]}: {extra[0]} is not allowed")
     name = str(node.this.this)
     if name in own:
         return None
@@ -215,6 +223,6 @@ def _check_join(node: exp.Join) -> None:
         return
     if condition is None or not any(True for _ in condition.find_all(exp.EQ)):
         raise BadSql(
-            f"{node.sql(dialect=DIALECT).strip()[:60]}: a join needs ON a = b or USING, because only equality "
+            f"{node.sql(dialect=SqlDialect).strip()[:60]}: a join needs ON a = b or USING, because only equality "
             "joins are allowed"
         )

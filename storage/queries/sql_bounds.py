@@ -18,7 +18,7 @@ from storage.queries.long_lists import SortKey
 from storage.queries.omissions import ALL_DAYS, DayRange
 from storage.queries.polars_sql import PolarsDialect
 from storage.queries.segments import ANY, KEYED, RANGED, SORTABLE, Bounds, Keys, Span, Top
-from storage.queries.sql import DIALECT
+from storage.queries.sql import SqlDialect
 
 _OPERATORS: Final[dict[type, str]] = {
     exp.In: "In", exp.Between: "In", exp.EQ: "Eq", exp.GT: "Gt", exp.GTE: "Gte", exp.LT: "Lt", exp.LTE: "Lte",
@@ -42,7 +42,7 @@ def days_of(bounds: Bounds) -> DayRange:
 
 def days_of_sql(text: str) -> DayRange:
     """Return the range of trading days that a validated SQL statement over one table can read."""
-    tree = sqlglot.parse_one(text, dialect=DIALECT)
+    tree = sqlglot.parse_one(text, dialect=SqlDialect)
     names = {table.name for table in tree.find_all(exp.Table)}.intersection(NAMES)
     return days_of(bounds_of(tree, names.pop())) if len(names) == 1 else ALL_DAYS
 

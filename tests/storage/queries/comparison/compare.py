@@ -48,7 +48,7 @@ def compare(databases, seeds):
 
 
 def features(text):
-    nodes = list(sqlglot.parse_one(text, dialect=sql.DIALECT).walk())
+    nodes = list(sqlglot.parse_one(text, dialect=sql.SqlDialect).walk())
     casts = [node.to.this for node in nodes if isinstance(node, exp.Cast)]
     return {*map(type, nodes), *casts, *re.findall(r"(\w+)\(", text.lower())}
 

@@ -41,7 +41,7 @@ def test_random_queries_use_everything_and_agree_with_duckdb(databases):
 
 def test_the_manual_lists_the_casts_that_are_compared():
     names = re.findall("`(.+?)`", re.search("types of casts.*", MANUAL)[0])
-    assert {exp.DataType.build(name, dialect=sql.DIALECT).this for name in names} == set(CASTS)
+    assert {exp.DataType.build(name, dialect=sql.SqlDialect).this for name in names} == set(CASTS)
 
 
 @pytest.mark.parametrize("number", range(5))
