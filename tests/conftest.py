@@ -28,7 +28,7 @@ if not IS_PORTABLE:  # only Linux has what the fork servers need
     from tests.fork_server import ForkServerPool, quick_salt
     from tests.shared_fork_servers import SharedForkServers
 
-pytest_plugins = ["tests.skips"]
+pytest_plugins = ["tests.skips", "tests.evidence"]
 if hasattr(signal, "SIGALRM"):
     pytest_plugins.append("tests.timeouts")
 collect_ignore = [] if IS_PORTABLE else ["portable"]
@@ -56,8 +56,7 @@ os.environ["no_proxy"] = ",".join(filter(None, ["127.0.0.1", os.environ.get("no_
 # A script that starts pytest with `&` makes it ignore SIGINT. The commands under test would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-# Property tests draw the same examples in every run, and a busy machine does not fail them. With --integration or
-# --slow, the examples also depend on which modules the run's other tests have imported.
+# Property tests draw the same examples in every run, and a busy machine does not fail them.
 hypothesis.settings.register_profile(
     "seeded", derandomize=True, deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow]
 )
@@ -134,14 +133,12 @@ def pytest_configure_node(node: Any) -> None:
         node.workerinput["ancestors"] = node.config.stash[SHARED_SERVERS].folder
 
 
-def pytest_collection(session: pytest.Session) -> None:
+def pytest_collection() -> None:
     """Raise the open-file limit, as a node does. A login shell allows 1,024, and in-process nodes and their clients
     share that."""
     open_files.raise_to(8192)
-    option = session.config.option
-    if not (option.integration or option.slow):
-        # Hypothesis parses our modules for constants to draw, which takes seconds per worker. No setting turns it off.
-        providers.is_local_module_file = lambda path: False
+    # Hypothesis would also draw the constants of whichever modules the run has imported. No setting turns that off.
+    providers.is_local_module_file = lambda path: False
 
 
 def pytest_collection_finish() -> None:

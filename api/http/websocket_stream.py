@@ -125,6 +125,7 @@ class WebSocketStream(WSStream):
             await self._outbox.run()
 
     async def _handle_events(self) -> None:
+        assert self.connection is not None  # data is handled only after the handshake
         for event in self.connection.events():
             if self.closed or self._app_ended:
                 return
@@ -166,5 +167,6 @@ class WebSocketStream(WSStream):
                 await self._outbox.drained()
 
     def _write(self, event: events.Event) -> None:
+        assert self.connection is not None
         with suppress(LocalProtocolError):  # a close frame was already sent
             self._outbox.write(self.connection.send(event))

@@ -100,7 +100,9 @@ async def test_a_ticket_neither_shows_its_key_nor_opens_more_than_diff(node):
     async with client(node) as http:
         for credential in (token, subject):
             assert (await http.get("/api/auth/me", headers=shown(credential))).status_code == 401
-    forged = jwt.encode(claims | {"sub": bob, "key": api_keys.ids_in(his_key)[1]}, bytes(32))
+    forged = jwt.encode(
+        claims | {"sub": bob, "key": api_keys.ids_in(his_key)[1]}, jwt.Key.from_secret(bytes(32), "HS256")
+    )
     async with Client.connect(node, "/td") as program:
         await refused(program, forged, forged)
 

@@ -67,7 +67,7 @@ def test_a_removed_nodes_tokens_are_invalid() -> None:
     assert cluster.accepts("n1", theirs)  # the token is now cached
     stolen = cluster.keys["n2"]
     cluster.tell("n1")
-    late = jwt.encode(claims(), stolen.private, "EdDSA", headers={"kid": stolen.kid})
+    late = jwt.encode(claims(), jwt.Key.load(stolen.private, "EdDSA"), headers={"kid": stolen.kid})
     assert [cluster.accepts("n1", token) for token in (mine, theirs, late)] == [True, False, False]
 
 
@@ -76,9 +76,9 @@ def test_a_public_key_cannot_be_used_as_an_hmac_secret() -> None:
     cluster.tell("n1", "n2")
     own = cluster.keys["n1"]
     assert not cluster.accepts("n1", signed(claims(), urlsafe_b64decode(own.public + "="), kid=own.kid))
-    assert not cluster.accepts("n1", jwt.encode(claims(), own.private, "EdDSA", headers={"kid": "new"}))
+    assert not cluster.accepts("n1", jwt.encode(claims(), jwt.Key.load(own.private, "EdDSA"), headers={"kid": "new"}))
     assert not cluster.accepts(
-        "n1", jwt.encode(claims(), own.private, "EdDSA", headers={"kid": cluster.keys["n2"].kid})
+        "n1", jwt.encode(claims(), jwt.Key.load(own.private, "EdDSA"), headers={"kid": cluster.keys["n2"].kid})
     )
 
 

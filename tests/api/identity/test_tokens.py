@@ -43,7 +43,8 @@ def claims(**changes: Any) -> dict[str, Any]:
 
 
 def signed(body: dict[str, Any], key: bytes = KEY, algorithm: str = "HS256", kid: str = "new") -> str:
-    return jwt.encode(body, key if algorithm != "none" else "", algorithm, headers={"kid": kid})
+    signing_key = None if algorithm == "none" else jwt.Key.from_secret(key, algorithm)
+    return jwt.encode(body, signing_key, algorithm, headers={"kid": kid})
 
 
 def test_an_issued_token_is_accepted_and_cached(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -122,7 +123,7 @@ def test_other_tokens_are_rejected(token: str) -> None:
 
 def test_the_header_cannot_choose_the_algorithm() -> None:
     head, body, _ = signed(claims()).split(".")
-    none = jwt.encode(claims(), "", "none", headers={"kid": "new"}).split(".")
+    none = jwt.encode(claims(), None, "none", headers={"kid": "new"}).split(".")
     for forged in (f"{none[0]}.{body}.", f"{none[0]}.{none[1]}.", f"{head}.{none[1]}."):
         with pytest.raises(Unauthenticated):
             World().verify(forged)

@@ -181,10 +181,14 @@ def forged(node: Node, **changes: Any) -> dict[str, str]:
 async def test_expired_forged_and_unsigned_tokens_are_a_401(node: Node, account: str, unchanged: None) -> None:
     key = KEYS.keys["k1"]
     tokens = {
-        "expired": jwt.encode(forged(node, exp=1_600_000_000), key, "HS256", headers={"kid": "k1"}),
-        "forged": jwt.encode(forged(node), b"x" * 32, "HS256", headers={"kid": "k1"}),
-        "unsigned": jwt.encode(forged(node), "", "none", headers={"kid": "k1"}),
-        "of another user": jwt.encode(forged(node, sub="U00009999"), key, "HS256", headers={"kid": "k1"}),
+        "expired": jwt.encode(
+            forged(node, exp=1_600_000_000), jwt.Key.from_secret(key, "HS256"), headers={"kid": "k1"}
+        ),
+        "forged": jwt.encode(forged(node), jwt.Key.from_secret(b"x" * 32, "HS256"), headers={"kid": "k1"}),
+        "unsigned": jwt.encode(forged(node), None, "none", headers={"kid": "k1"}),
+        "of another user": jwt.encode(
+            forged(node, sub="U00009999"), jwt.Key.from_secret(key, "HS256"), headers={"kid": "k1"}
+        ),
         "nonsense": "nonsense",
     }
     for kind, token in tokens.items():

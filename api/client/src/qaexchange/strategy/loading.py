@@ -5,8 +5,9 @@ from __future__ import annotations
 import inspect
 import sys
 from collections.abc import Mapping, Sequence
+from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.util import module_from_spec
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final
 
 from qaexchange import _reserved
@@ -42,8 +43,9 @@ def load(source: Source, text: bytes | None = None) -> type:
     if (folder := str(path.resolve().parent)) not in sys.path:
         sys.path.append(folder)  # the file may import its neighbours
     _reserved.explain_missing_attributes()
-    module = sys.modules[MODULE] = ModuleType(MODULE)
-    module.__file__ = str(path)
+    spec = ModuleSpec(MODULE, SourceFileLoader(MODULE, str(path)), origin=str(path))
+    spec.has_location = True  # sets `__file__`
+    module = sys.modules[MODULE] = module_from_spec(spec)
     try:
         exec(compile(text, path, "exec", dont_inherit=True), vars(module))  # noqa: S102 (the user's own program)
     except ImportError as error:
