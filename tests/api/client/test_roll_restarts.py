@@ -1,5 +1,5 @@
-"""After a restart at any point of a roll, the lots that are still held keep their stop and finish the roll. Closed lots
-stay closed, and the run says so. `vnpy/roll_restarts.py` checks the same for real templates.
+"""After a restart at any point of a roll, all lots finish the roll and keep their stop. After a manual trade, closed
+lots stay closed, and the run says so. `vnpy/roll_restarts.py` checks the same for real templates.
 """
 
 import json
@@ -131,7 +131,7 @@ def interrupted_rolls(begin):
 
 
 @pytest.mark.parametrize("sign", [1, -1])
-def test_a_strategy_keeps_the_remaining_lots_with_their_stop(sign, capsys):
+def test_a_strategy_keeps_all_lots_with_their_stop(sign, capsys):
     opening, closing = ("BUY", "SELL")[::sign]
 
     class Holder(Strategy):
@@ -147,16 +147,32 @@ def test_a_strategy_keeps_the_remaining_lots_with_their_stop(sign, capsys):
 
     seen = set()
     for market, run in interrupted_rolls(begin):
-        lots = market.net()
         seen.add((market.net(OLD) * sign, market.net(NEW) * sign))
         capsys.readouterr()
         run(*[100] * 8)
-        assert (market.net(OLD), market.net(NEW)) == (0, lots)
-        assert capsys.readouterr().out.count(f"is {lots} instead of {3 * sign}") == (lots != 3 * sign)
+        assert (market.net(OLD), market.net(NEW)) == (0, 3 * sign)
+        assert CLOSED not in capsys.readouterr().out
         run(*[100 - 10 * sign] * 3)
         assert not +market.held
         assert CLOSED not in capsys.readouterr().out
     assert seen == {(3, 0), (1, 0), (0, 0), (0, 2), (0, 3)}
+
+
+def test_a_stop_that_triggers_right_after_the_restart_opens_nothing():
+    class Holder(Strategy):
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.submit("ru", "BUY", "OPEN", 3)
+                self.submit_stop("ru", "SELL", "CLOSE", 3, 90)
+
+    def begin():
+        market = TwoMonths()
+        market.run(Holder, 101)
+        return market, partial(market.run, Holder)
+
+    for market, run in interrupted_rolls(begin):
+        run(*[90] * 8)
+        assert not +market.held
 
 
 def test_a_stop_that_fills_in_the_old_month_just_before_a_kill_trades_once():
@@ -184,7 +200,7 @@ def test_a_stop_that_fills_in_the_old_month_just_before_a_kill_trades_once():
     assert (market.net(), market.unrolled()) == (7, 7)
 
 
-def test_lots_in_a_third_month_are_no_part_of_a_roll(capsys):
+def test_lots_in_a_third_month_are_no_part_of_a_roll():
     class Holder(Strategy):
         def on_tick(self, tick):
             if tick.last_price == 101:
@@ -195,10 +211,26 @@ def test_lots_in_a_third_month_are_no_part_of_a_roll(capsys):
     market.run(Holder, 101)
     market.trade("SHFE.ru2201", "BUY", "OPEN", 4)
     market.run(Holder, TwoMonths.settle, 100)
+    market.run(Holder, *[100] * 3)
+    assert (market.net(OLD), market.net(NEW), market.net("SHFE.ru2201")) == (0, 3, 4)
+
+
+def test_a_manual_close_during_a_roll_keeps_the_closed_lots_closed(capsys):
+    class Holder(Strategy):
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.submit("ru", "BUY", "OPEN", 5)
+                self.submit_stop("ru", "SELL", "CLOSE", 5, 90)
+
+    market = TwoMonths()
+    market.run(Holder, 101)
+    market.run(Holder, TwoMonths.settle)
+    market.trade(OLD, "SELL", "CLOSE", 1)
     left = market.net()
-    market.run(Holder, 100)
+    market.run(Holder, *[100] * 4)
+    assert (market.net(OLD), market.net(NEW)) == (0, left) == (0, 2)
     printed = capsys.readouterr().out
-    assert f"is {left} instead of 3" in printed
+    assert f"is {left} instead of 5" in printed
     assert "that roll or a later trade" in printed
     assert "at 90; it closes at most the lots that are held" in printed
 

@@ -1,6 +1,6 @@
 """A template that restarts at any point of a roll. `test_vnpy.py` runs this file with vn.py installed.
 
-The account's trades say what is right: `pos` is the lots that are still held, and those roll and keep their stop.
+The account's trades say what is right: `pos` is what its own orders add up to, and those lots roll and keep their stop.
 """
 
 import json
@@ -58,10 +58,10 @@ def begin(sign=1, action="", manual=0):
     return market, run
 
 
-def check_restart(market, run, sign, manual=0):
+def check_restart(market, run, sign, manual=0, *, lots=None):
     market.may_act = False
-    lots = market.net() - sign * manual
-    own_side = market.held[OLD, sign] + market.held[NEW, sign] - manual
+    lots = market.unrolled() if lots is None else lots
+    own_side = lots * sign + market.held[OLD, -sign] + market.held[NEW, -sign]
     run(*[100] * 8)
     assert market.restored == (lots, 101)
     assert (market.held[OLD, sign], market.held[NEW, sign], market.pos) == (manual, own_side, lots)
@@ -77,13 +77,10 @@ def check_restart(market, run, sign, manual=0):
 def test_a_restart_at_every_point_of_a_roll(sign, action, manual, capsys):
     seen = set()
     for market, run in interrupted_rolls(partial(begin, sign, action, manual)):
-        lots = market.net() - sign * manual
-        expected = market.unrolled()
         seen.add((market.net(OLD), market.net(NEW)))
         capsys.readouterr()
         check_restart(market, run, sign, manual)
-        printed = capsys.readouterr().out
-        assert printed.count(CLOSED) == printed.count(f"is {lots} instead of {expected}") == (lots != expected)
+        assert CLOSED not in capsys.readouterr().out
     assert len(seen) >= 6
 
 
@@ -109,7 +106,7 @@ def test_a_stop_that_triggers_right_after_the_restart_closes_both_months(action)
         assert (+market.held, market.pos) == ({}, 0)
 
 
-def test_a_portfolios_target_falls_with_its_pos():
+def test_a_portfolios_pos_and_target_outlast_a_restart_during_a_roll():
     class Basket(StrategyTemplate):
         def on_init(self):
             pass
@@ -130,11 +127,10 @@ def test_a_portfolios_target_falls_with_its_pos():
 
     seen = []
     for market, run in interrupted_rolls(begin_basket):
-        lots = market.net()
         seen.clear()
         run(*[100] * 8)
-        assert set(seen) == {(lots, lots)}
-        assert (market.net(OLD), market.net(NEW)) == (0, lots)
+        assert set(seen) == {(5, 5)}
+        assert (market.net(OLD), market.net(NEW)) == (0, 5)
 
 
 def test_a_kill_between_two_fills_counts_the_rolls_fill_once():
@@ -172,7 +168,7 @@ def test_a_restart_after_the_new_month_was_rejected():
         market.rejects_openings = True
         run(*WHOLE_ROLL[:ticks])
         market.rejects_openings = False
-        check_restart(market, run, 1)
+        check_restart(market, run, 1, lots=5 if market.net(OLD) else 0)
 
 
 def test_the_files_of_0_18_0_leave_no_lots_behind(tmp_path):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from qaexchange.requests import Direction
 from qaexchange.strategy.host import NEVER, Change, Request, Watch
-from qaexchange.strategy.products import evening_ns
+from qaexchange.strategy.products import Product, evening_ns
 from qaexchange.strategy.records import Fill, Order, time_of
 
 if TYPE_CHECKING:
@@ -58,6 +58,16 @@ class Rolling:
         if earlier and not old.carry and earlier.old is not new:  # the last roll is still waiting
             old = earlier.old
         self.moves[old] = self.moves[new] = Move(old, new)
+
+    def reopen(self, product: Product, lots: int) -> None:
+        """Open the lots that an earlier run's roll has closed and not yet opened again."""
+        trader = self._trader
+        product.main.carry += lots
+        if product.main not in self.moves:
+            _, month = product.rolls[-2]
+            trader.add_former(product, month)
+            self.add(trader.watches[month], product.main)
+        trader.log(f"finishing the last run's roll, which has yet to open {lots:+} in {product.main.month}")
 
     def cancel_orders(self, old: Watch) -> None:
         """Cancel the strategy's orders in a former main contract. Other orders stay, unless they reserve lots that

@@ -13,6 +13,7 @@ from qaexchange.strategy import idle_runs
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
+from qaexchange.strategy.rolling import overlap
 from qaexchange.strategy.stop_file import Saved, SavedStop, StopFile
 from qaexchange.strategy.stop_owner import (
     Side,
@@ -89,7 +90,7 @@ class StopKeeper:
         """Watch the products that the last run has traded, and the former main contracts that still hold lots."""
         trader = self._trader
         saved_months = self._saved_months()
-        for key in saved_months:
+        for key in (*saved_months, *self._file.content.rolling):
             trader.watch(key)
         for key, product in trader.products.items():
             for _, month in product.rolls[:-1]:
@@ -110,7 +111,7 @@ class StopKeeper:
         """Let the products roll without waiting for the strategy's first order, which may never come."""
         saved_months = self._saved_months()
         for key, product in self._trader.products.items():
-            if key in saved_months or (product.code and not product.main.named):
+            if key in saved_months or key in self._file.content.rolling or (product.code and not product.main.named):
                 self._trader.traded(key)
 
     def restore(self, owner: StopOwner | None = None) -> None:
@@ -119,8 +120,9 @@ class StopKeeper:
             self._owner = owner
             self._trimmer = StopTrimmer(self._host, self._trader, owner, self._held)
         saved = self._file.content
-        self._warn_of_unfinished_rolls(saved.rolling)
         self._resume_rolls()
+        for key, expected in saved.rolling.items():
+            self._finish_roll(key, expected)
         if saved.stops or saved.has_orders:
             trades = self._host.reader.trades_after(saved.bookmark, complete=False)
             with self._host.unguarded():
@@ -200,14 +202,25 @@ class StopKeeper:
                 "that fill. The strategy gets no callback for it, so check that those lots have a stop"
             )
 
-    def _warn_of_unfinished_rolls(self, positions: Mapping[str, int]) -> None:
-        for product, expected in positions.items():
-            held = sum(self._lots[month, "SELL"] - self._lots[month, "BUY"] for month in self._main_months(product))
-            if held != expected:
-                self._trader.log(
-                    f"warning: the position in {product} is {held} instead of {expected}. The last run ended during a "
-                    "roll, so the cause is that roll or a later trade, such as a manual close. Closed lots stay closed"
-                )
+    def _finish_roll(self, key: str, expected: int) -> None:
+        """Open the lots that the last run's roll has closed, unless somebody else has traded since."""
+        months = self._main_months(key)
+        held = sum(self._lots[month, "SELL"] - self._lots[month, "BUY"] for month in months)
+        reader = self._host.reader
+        later = reader.trades_after(self._file.content.bookmark, complete=True)
+        trades = [trade for trade in later if trade.instrument_id in months]
+        own = list(reader.own_trades(trades))
+        for trade, mark in own:
+            if not mark.for_target:
+                expected += trade.volume if trade.direction == "BUY" else -trade.volume
+        missing = overlap(expected - held, expected)
+        if missing and len(own) == len(trades) and len(months) > 1:
+            self._trader.rolling.reopen(self._trader.products[key], missing)
+        elif held != expected:
+            self._trader.log(
+                f"warning: the position in {key} is {held} instead of {expected}. The last run ended during a "
+                "roll, so the cause is that roll or a later trade, such as a manual close. Closed lots stay closed"
+            )
 
     def _warn_of_idle_runs(self) -> None:
         for path, saved in self._file.siblings():

@@ -171,6 +171,9 @@ class Adapter(Strategy):
         trader.takes_ticks = not self.only_bars
         for name, leg in list(self.legs.items()):
             trader.traded(name)
+            if leg.product and leg.unopened:
+                trader.rolling.reopen(leg.product, leg.unopened)
+                leg.unopened = 0
             if not (self.only_bars or self.live):
                 leg.watch.bar_due_ns = NEVER  # the template builds its own bars
 
@@ -220,6 +223,7 @@ class Leg(ABC):
         self.adapter, self.trader, self.watch = adapter, adapter._trader, watch
         self.held_in = name = watch.contract.instrument_id  # the month that has the template's lots
         self.arrived = 0  # after a restart during a roll, the part of `pos` that is in the new month already
+        self.unopened = 0  # likewise, the part that the roll has closed and has yet to open again
         adapter.legs[name] = self
         self.product = None if watch.named else self.trader.products[product_key(watch.contract)]
         self.key = self.product.key if self.product else name
@@ -261,7 +265,7 @@ class Leg(ABC):
         if old.contract.instrument_id != self.held_in:
             return 0
         self.held_in = new.contract.instrument_id
-        lots = round(self.pos) - self.arrived
+        lots = round(self.pos) - self.arrived - self.unopened
         self.arrived = 0
         held = sum(self.trader.host.lots(old.contract.instrument_id, lots > 0)) + abs(old.expired + old.carry)
         return max(-held, min(held, lots))

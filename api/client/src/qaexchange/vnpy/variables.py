@@ -46,6 +46,7 @@ class _Position:
         self.saved_month = state.contract
         self.saved_pos = pos
         self.missed = 0  # the template's own fills since the save
+        self.may_reopen = state.closed is not None  # a roll's closed lots, unless somebody else has traded since
         self.months = dict.fromkeys((self.saved_month, self.main), 0.0)
         self.months[self.saved_month] += pos - (state.closed or 0) - state.arrived
         self.months[self.main] += state.arrived
@@ -103,7 +104,7 @@ class Variables:
         self._parameters: dict[str, Any] = {}  # as the run was started
         self._edited: list[str] = []  # the parameters that had other values at the last save
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
-        self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: missed fills, less a roll's closed lots
+        self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: missed fills, less the lots that stay closed
         self.new_legs = list(legs)  # those without a saved `pos`, which take the account's position
         self._start = Bookmark(0)
 
@@ -278,7 +279,12 @@ class Variables:
         owners = {month: position for position in positions for month in position.months}
         later = host.reader.trades_after(bookmark, complete=True)
         trades = [trade for trade in later if trade.instrument_id in owners]
-        for trade, mark in host.reader.own_trades(trades):
+        own = list(host.reader.own_trades(trades))
+        own_orders = {trade.order_id for trade, _ in own}
+        for trade in trades:
+            if trade.order_id not in own_orders:
+                owners[trade.instrument_id].may_reopen = False
+        for trade, mark in own:
             lots = trade.volume if trade.direction == "BUY" else -trade.volume
             owners[trade.instrument_id].add(trade.instrument_id, lots, by_roll=mark.for_target)
 
@@ -288,13 +294,16 @@ class Variables:
         if position.saved_month != position.main and held[position.saved_month]:
             leg.held_in = position.saved_month
             leg.arrived = round(held[position.main])
+        expected = position.saved_pos + position.missed
+        after_roll = sum(position.months.values())
+        if leg.product and len(leg.product.rolls) > 1 and position.may_reopen and not round(after_roll - pos):
+            leg.unopened = round(expected - after_roll)
+            pos += leg.unopened
         self.missed_lots[leg] = round(pos - position.saved_pos)
         if position.missed:
             self._trader.log(
                 f"pos in {leg.key} is {pos:g}, including {position.missed:+} from orders of an earlier run"
             )
-        expected = position.saved_pos + position.missed
-        after_roll = sum(position.months.values())
         causes = []
         if round(expected - after_roll):
             causes.append("the last run ended before its roll had finished")
