@@ -143,6 +143,41 @@ def test_an_administrator_revokes_a_users_key_and_session(open_page: OpenPage, m
     assert http.get("/api/auth/me").status_code == 401
 
 
+def test_an_administrator_takes_over_suspended_keys_with_the_password(open_page: OpenPage, market: Market) -> None:
+    def as_with_an_old_login(route):
+        if "own_password" in route.request.post_data_json:
+            proofs.append(route.request.post_data_json)
+            route.continue_(post_data="{}")
+            return
+        error = {"code": 9010, "name": "PERMISSION_DENIED", "message": "requires the password", "message_zh": ""}
+        error |= {"outcome": "not_executed", "retry": "no", "details": {"needs": "password"}}
+        route.fulfill(status=403, json={"success": False, "data": None, "error": error})
+
+    proofs = []
+    admin = market.admin()
+    name, http, _ = market.trader()
+    carl = call(http, "GET", "/api/auth/me")["user_id"]
+    call(admin, "POST", f"/admin/users/{carl}/roles", roles=["Admin"])
+    login = call(http, "POST", "/api/auth/login", username=name, password=PASSWORD)
+    http.headers["Authorization"] = f"Bearer {login['token']}"
+    http.headers["Authorization"] = f"Bearer {call(http, 'POST', '/api/auth/keys', name='a', scopes=['manage'])['key']}"
+    customer = call(http, "POST", "/admin/users", username=f"customer of {name}")["user_id"]
+    call(http, "POST", f"/admin/users/{customer}/keys", name="app")
+
+    page = open_page(
+        f"admin/users/{carl}", admin, before=lambda page: page.route("**/take-over*", as_with_an_old_login)
+    )
+    page.get_by_role("button", name="Freeze", exact=True).click()
+    panel = page.locator("section", has=page.get_by_role("heading", name="Keys issued to customers"))
+    expect(panel).to_contain_text("Issued: 1. Suspended: 1.")
+    panel.get_by_role("button", name="Take over").click()
+    panel.get_by_label("Your own password").fill(PASSWORD)
+    panel.get_by_role("button", name="Take over").click()
+    expect(panel).to_have_count(0)
+    assert proofs == [{"own_password": PASSWORD}]
+    assert not call(admin, "GET", f"/admin/users/{customer}/keys")["keys"][0]["suspended"]
+
+
 def test_closed_registration_is_not_offered(open_page: OpenPage) -> None:
     def close(route):
         if route.request.is_navigation_request():
