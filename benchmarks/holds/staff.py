@@ -71,7 +71,7 @@ def manage_market(driver: Driver) -> None:
         send(name)
         send(name, status="active")
     send("POST /admin/market/halt")
-    send("POST /admin/market/resume")
+    send("POST /admin/market/resume", halted_index=None)
     send("POST /admin/market/close")
     send("POST /admin/market/open")
     send("POST /admin/calendar")

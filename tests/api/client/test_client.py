@@ -368,6 +368,8 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         customer = await of(admin, "create_user", "erin")
         with pytest.raises(ClientError, match="scope `manage`"):
             await admin.issue_key(customer.user_id, "desk")
+        await of(admin, "take_over_keys", root)
+        await of(admin, "revoke_issued_keys", root)
         await admin.stop_user(customer.user_id)
         assert (await admin.changes(tables=["users"])).changes
         key = await of(trader, "create_key", "desk", days=1, addresses=["127.0.0.0/8"])

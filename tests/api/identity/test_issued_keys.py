@@ -3,6 +3,7 @@
 import pytest
 
 from api.identity import node_tokens
+from api.render.issued_keys import to_be_suspended
 from node.backup.revocations import Revocations
 from node.exchange.commands import RaiseRules, SetRoles, SetUserStatus, Withdraw
 from node.exchange.levels.rules import LEVELS
@@ -110,6 +111,7 @@ async def test_the_switch_of_level_names_the_keys_that_it_suspends(node):
     firm = await Firm.create(node, level=15)
     await node.apply(SetRoles(firm.carl_id, int(Role.TRADER)))
     assert await firm.key_works()
+    assert [key.name for key in to_be_suspended(node.machine, node.machine.rules, LEVELS[-1])] == ["app"]
     early = await send(node, node.token(firm.root_id), "DELETE", f"{firm.carl}/issued-keys")
     assert early.json()["error"]["name"] == "RULES_NOT_RAISED"
     async with Trader.connect(node, firm.ada_id, token=firm.key) as socket:

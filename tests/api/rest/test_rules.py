@@ -38,7 +38,8 @@ async def test_the_rules_level_is_raised_once_and_never_lowered(tmp_path: Path) 
         assert (status, error["name"]) == (409, "RULES_UNKNOWN")
         assert f"which supports up to level {NEWEST.level}" in error["message"]
         assert leader.applied.machine.rules is FIRST
-        assert await asked(leader, admin) == (200, {"level": NEWEST.level, "raised_from": 1, "release": RELEASE})
+        raised = {"level": NEWEST.level, "raised_from": 1, "release": RELEASE}
+        assert await asked(leader, admin) == (200, raised | {"suspended_keys": 0, "first_suspended_keys": []})
         assert leader.applied.machine.rules is NEWEST
         status, data = await asked(leader, admin, level=NEWEST.level)
         assert (status, data["raised_from"]) == (200, NEWEST.level), "asked again, it is done already"

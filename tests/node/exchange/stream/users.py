@@ -24,7 +24,8 @@ ABOUT_USERS = (
 def about_users(rng: random.Random, machine: Machine, kind: type) -> commands.Command:
     user_id, some = rng.choice(list(machine.users)), str(rng.randint(0, 5))
     if kind is commands.SetPassword:
-        return commands.SetPassword(user_id, "another hash")
+        issuers = [one.user_id for one in machine.users.values() if one.is_issuer]
+        return commands.SetPassword(issuers[0] if issuers else user_id, "another hash")
     if kind is commands.RevokeTokens:
         return commands.RevokeTokens(user_id)
     if kind is commands.SetRoles:
@@ -84,7 +85,9 @@ def issue_key(rng: random.Random, machine: Machine, user_id: str, some: str) -> 
         generation = machine.users[user_id].generation
         return commands.CreateUser("customer" + some, "", 1, some, by=user_id, generation=generation)
     key_id = str(rng.randint(0, 10**6))
-    return commands.IssueKey(rng.choice(customers or [user_id]), key_id, "key" + some, "0" * 64, rng.randint(1, 8))
+    issuer_id = rng.choice([one.user_id for one in machine.users.values() if one.roles & Role.ADMIN] or [""])
+    customer_id = rng.choice(customers or [user_id])
+    return commands.IssueKey(customer_id, key_id, "key" + some, "0" * 64, rng.randint(1, 8), by=issuer_id)
 
 
 WHO_COMES_IN = (
