@@ -146,11 +146,12 @@ def change_something(log, users, rng):
     codes = [digest(token + letter) for letter in "ab"]
     erased = {"email": "", "keys": set(), "factor": "", "codes": set()} if status == UserStatus.DELETED else {}
     email = f"{token}@example.com"
+    keys_after_reset = set() if log.machine.rules.level >= 16 else user.keys
     command, changes = rng.choice(
         [
             *[(commands.CreateKey(user_id, token, token, digest(token), 7), {"keys": user.keys | {token}})] * 3,
             (commands.EndKey(user_id, key), {"keys": user.keys - {key}}),
-            (commands.SetPassword(user_id, token), {"password": token}),
+            (commands.SetPassword(user_id, token), {"password": token, "keys": keys_after_reset}),
             (commands.ChangePasswordEndKeys(user_id, token, user_id, generation), {"password": token, "keys": set()}),
             (commands.ChangePassword(user_id, token, user_id, generation + 1), {"password": token}),  # always rejected
             (commands.SetFactor(user_id, token, 1, codes, user_id, generation), {"factor": token, "codes": set(codes)}),
