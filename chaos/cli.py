@@ -37,7 +37,7 @@ lazy from chaos.scenarios import CATALOGUE, Scenario, files
 lazy from chaos.scenarios.failover import LEADER_FAULTS, repeated_failover
 lazy from chaos.scenarios.steps import CLIENT, FOR_PROGRAMS
 lazy from chaos.sim import cli
-lazy from chaos.sim.mutations import MUTATIONS
+lazy from chaos.sim.mutations import API_MUTATIONS, MUTATIONS
 lazy from chaos.sim.world import Settings
 lazy from node.cli import cluster, credentials
 lazy from node.cli.cluster import RequestFailed
@@ -109,7 +109,7 @@ def run(
         typer.Option(
             metavar="NAME",
             help="Inject this known bug into every node, to test that the checkers detect it; the names are those of "
-            "`chaos sim --mutation`.",
+            "`chaos sim --mutation`, and stale-credentials.",
         ),
     ] = "",
     wait: Annotated[
@@ -184,7 +184,7 @@ def run(
         ProgramOptions(word, wait or WAIT_S, min_faults or 1, limits, not no_ctp, distinct_orders) if word else None
     )
     chosen = _scenarios(scenarios or (), has_program=program is not None)
-    bug = _known_bug(bug, "--bug") if bug else ""
+    bug = _known_bug(bug, "--bug", has_api=True) if bug else ""
     if program is not None and program.ctp:
         _require_ctp()
     if program is not None:
@@ -465,7 +465,7 @@ def sim(
     if trace and seed is None:
         raise typer.BadParameter("--trace needs a single run; choose one with --seed N")
     if mutation is not None:
-        mutation = _known_bug(mutation, "--mutation")
+        mutation = _known_bug(mutation, "--mutation", has_api=False)
     settings = Settings(nodes, seconds, "exchange" if machine == "exchange" else "chain", liveness)
     if mutations:
         passed = cli.hunt_all()
@@ -481,8 +481,9 @@ def _new(report: Path | None) -> Path:
     return to
 
 
-def _known_bug(name: str, option: str) -> str:
-    return _word(name, [planted.name for planted in MUTATIONS], option)
+def _known_bug(name: str, option: str, *, has_api: bool) -> str:
+    known = (*MUTATIONS, *API_MUTATIONS) if has_api else MUTATIONS
+    return _word(name, [planted.name for planted in known], option)
 
 
 def _word(text: str, words: Iterable[str], option: str) -> str:

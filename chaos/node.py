@@ -4,7 +4,8 @@ As configured by `chaos.lab.node_control`, the node can:
 
 * connect to its peers through TCP proxies (`chaos.lab.tcp_proxy`);
 * kill itself at a failpoint named in a control file;
-* hold back its syncs, or the writing or install of a snapshot, while other control files exist;
+* hold back its syncs, the applying of its log, or the writing or install of a snapshot, while other control files
+  exist;
 * run with a planted bug that the checkers must find.
 
 The product never imports this module.
@@ -71,7 +72,7 @@ def patched(steering: NodeControl) -> Iterator[None]:
         if steering.ends:
             _Failpoints(Path(steering.ends)).patch(patches)
         if steering.syncs:
-            patches.enter_context(mock.patch.object(KernelSync, "submit", lambda *_: False))  # it could not be held
+            patches.enter_context(_skip_while(KernelSync, "submit", Path(steering.syncs)))  # a thread then syncs
             for name in ("fsync", "fdatasync"):
                 patches.enter_context(_hold(os, name, Path(steering.syncs)))
         for step, control in steering.holds.items():
@@ -79,6 +80,8 @@ def patched(steering: NodeControl) -> Iterator[None]:
             patches.enter_context(_hold(owner, name, Path(control)))
         if steering.bug:
             _plant(steering.bug, patches)
+        if steering.applies:
+            patches.enter_context(_skip_while(Raft, "_SyncObj__applyLogEntries", Path(steering.applies)))
         yield
 
 
@@ -111,6 +114,12 @@ def _hold(owner: object, name: str, control: Path) -> AbstractContextManager[Any
         return original(*arguments)
 
     return mock.patch.object(owner, name, held)
+
+
+def _skip_while(owner: object, name: str, control: Path) -> AbstractContextManager[Any]:
+    """Make a function return False without doing anything, for as long as the `control` file exists."""
+    original = getattr(owner, name)
+    return mock.patch.object(owner, name, lambda *arguments: not control.exists() and original(*arguments))
 
 
 def _delay_s(control: Path) -> float:

@@ -22,8 +22,10 @@ from chaos.records.history import (
     Done,
     Fault,
     Invoke,
+    LateWrite,
     Majority,
     OutageLimit,
+    Revoked,
     Seen,
     Setup,
 )
@@ -48,6 +50,7 @@ class Coverage(Checker):
         self._power_cuts = 0
         self._hung_leaders = _HungLeaders()
         self._restarts = _Restarts()
+        self._late_writes = _LateWrites()
 
     def record(self, line: int, record: AnyRecord) -> None:
         if isinstance(record, Setup):
@@ -60,6 +63,7 @@ class Coverage(Checker):
         self._power_cuts += _is_power_cut_of_all(record, self._setup)
         self._hung_leaders.record(record, self._setup)
         self._restarts.record(record, self._setup)
+        self._late_writes.record(record, self._setup)
 
     def step(self, step: Step) -> None:
         self._lost_entries.step(step)
@@ -78,6 +82,7 @@ class Coverage(Checker):
             "reads": self._deposed_reads.count,
             "hung-leader": self._hung_leaders.count if has_faults else None,
             "catch-up": self._restarts.count + installed,
+            "revocation": self._late_writes.count(),
         }
         return dict.fromkeys(counts) if self._setup is None or self.violations else counts
 
@@ -280,6 +285,62 @@ class _Restarts:
             self.count += record.node in self._behind
             self._behind.discard(record.node)
             self._stopped_at.pop(record.node, None)
+
+
+@dataclass(slots=True)
+class _Exposure:
+    """A leader that was sent a write with a credential that was still valid in its state."""
+
+    term: int
+    revoked_index: int
+    claimed_s: float = inf  # when it next said that it leads
+    has_handled: bool = False
+
+
+class _LateWrites:
+    """Counts the leaders that were sent a write with a revoked credential, before they had applied the revocation.
+
+    The leader must have stayed behind for long enough to handle the write, and have caught up in the same term.
+    Otherwise it could have rejected or lost the write even with the bug.
+    """
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._revoked: dict[str, Revoked] = {}  # by credential
+        self._latest: dict[str, Seen] = {}  # by node
+        self._exposures: dict[str, _Exposure] = {}  # by node
+
+    def count(self) -> int | None:
+        return self._count if self._revoked else None
+
+    def record(self, record: AnyRecord, setup: Setup) -> None:
+        if isinstance(record, Revoked):
+            self._revoked[record.credential] = record
+        elif isinstance(record, LateWrite):
+            self._record_write(self._revoked[record.credential], setup.nodes[record.url])
+        elif isinstance(record, Seen) and not record.problem:
+            self._latest[record.node] = record
+            self._record_status(record)
+
+    def _record_write(self, revoked: Revoked, node: str) -> None:
+        seen = self._latest.get(node)
+        if seen is None or seen.role != "leader":
+            return
+        if 0 < revoked.issued_index <= seen.applied_index < revoked.log_index:
+            self._exposures.setdefault(node, _Exposure(seen.term, revoked.log_index))
+
+    def _record_status(self, seen: Seen) -> None:
+        exposure = self._exposures.get(seen.node)
+        if exposure is None:
+            return
+        if (seen.role, seen.term) != ("leader", exposure.term):
+            del self._exposures[seen.node]
+        elif seen.applied_index >= exposure.revoked_index:
+            self._count += exposure.has_handled
+            del self._exposures[seen.node]
+        else:
+            exposure.claimed_s = min(exposure.claimed_s, seen.at_s)
+            exposure.has_handled = seen.at_s >= exposure.claimed_s + CLAIM_S
 
 
 def _is_power_cut_of_all(record: AnyRecord, setup: Setup) -> bool:

@@ -137,6 +137,7 @@ class Harness:
             ends=str(self.end_path(name)),
             syncs=str(self.syncs_path(name)),
             holds={step: str(self.hold_path(name, step)) for step in get_args(SnapshotStep)},
+            applies=str(self.apply_path(name)),
             bug=bug,
         )
         environ[CONTROL_VARIABLE] = msgspec.json.encode(steering).decode()
@@ -163,6 +164,10 @@ class Harness:
     def hold_path(self, node: str, step: SnapshotStep) -> Path:
         """Return the path of the file that tells a node to hold back a step of its snapshots (`chaos.node`)."""
         return self.config.data_dir / f"{node}-{step}.held"
+
+    def apply_path(self, node: str) -> Path:
+        """Return the path of the file that tells a node to apply no log entries (`chaos.node`)."""
+        return self.config.data_dir / f"{node}-apply.held"
 
     def clock_path(self, node: str) -> Path:
         """Return the path of the node's clock offset file (`chaos.lab.clocks`)."""

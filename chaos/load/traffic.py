@@ -70,8 +70,10 @@ async def traffic(
             history.recorded = watcher
             fix = [(node.fix.host, node.fix.port) for node in config.nodes if node.fix is not None]
             admin = attached.admin if attached else None
+            trust = client_tls.trust(config)
+            revokes = size.probes and size.batch == 1
             async with Workload(
-                urls, history, seed=seed, size=size, trust=client_tls.trust(config), fix=fix, admin=admin
+                urls, history, seed=seed, size=size, trust=trust, fix=fix, admin=admin, revokes=revokes
             ) as workload:
                 names = {url: node.name for url, node in zip(urls, config.nodes, strict=True)}
                 history.write(Setup(history.now(), names, is_attached=attached is not None))

@@ -274,6 +274,29 @@ class OutageLimit(Record, frozen=True, gc=False, tag="outage limit"):
     seconds: float
 
 
+class Revoked(Record, frozen=True, gc=False, tag="revoked"):
+    """A history record for the acknowledgement that an API key was revoked, or a login was ended."""
+
+    credential: str  # such as "key 3"
+    issued_index: int  # it was valid at this log entry; 0 if that is not known
+    log_index: int  # of the revocation; 0 if the response did not say
+
+
+class LateWrite(Record, frozen=True, gc=False, tag="late write"):
+    """A history record that precedes a write with a revoked credential, to one node."""
+
+    credential: str
+    url: str
+    account_id: str
+    request_id: str
+
+
+class LateWriteAccepted(Record, frozen=True, gc=False, tag="late write accepted"):
+    """A history record for a node's response that such a write has succeeded."""
+
+    request_id: str
+
+
 class Setup(Record, frozen=True, gc=False, tag="setup"):
     """A history record that precedes the load, from release 0.19.0 on."""
 
@@ -284,7 +307,7 @@ class Setup(Record, frozen=True, gc=False, tag="setup"):
 AnyRecord = (
     Invoke | Done | Pushed | Fault | Seen | Held | Offered | Greed | Taken | Served | Note | Required | Restored
     | Unchecked | Program | Connected | Sent | LostCancel | Answered | LoadEnded | Majority | OutageLimit | Setup
-    | Copied
+    | Copied | Revoked | LateWrite | LateWriteAccepted
 )  # fmt: skip
 
 

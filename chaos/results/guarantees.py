@@ -60,6 +60,13 @@ GUARANTEES: Final = (
         "kill",
         "kill a node",
     ),
+    Guarantee(
+        "revocation",
+        "revoked access does not act",
+        "a new leader is sent a write with a revoked key or login, before it has applied the revocation",
+        "revoke-and-kill",
+        "use the sign-off of `chaos run`",
+    ),
 )
 
 

@@ -53,6 +53,7 @@ TITLES: Final = {
     "crowds": "orders under overload",
     "availability": "no request hangs, and trading resumes",
     "privacy": "users cannot reach each other's data",
+    "revocations": "revoked keys and logins do not act",
     "greedy": "per-user limits",
 }
 

@@ -37,6 +37,7 @@ from chaos.checkers.program import ProgramVerdict, judge_program
 from chaos.checkers.program_facts import ProgramFacts
 from chaos.checkers.reopening import Reopening
 from chaos.checkers.replicas import Replicas
+from chaos.checkers.revocations import Revocations
 from chaos.checkers.search import OPERATIONS_MAX, Search
 from chaos.checkers.streams import Streams
 from chaos.records.evidence import Evidence
@@ -115,7 +116,8 @@ def judge(directory: Path) -> Verdict:
     facts = ProgramFacts()
     coverage = Coverage()
     feed = ChangeCopies()
-    following = [*checkers, feed, facts, coverage]
+    revocations = Revocations()
+    following = [*checkers, feed, revocations, facts, coverage]
     meter = OutageMeter()
     line = 0
     for line, record in evidence.records():
@@ -163,6 +165,8 @@ def judge(directory: Path) -> Verdict:
         )
     if feed.copies or feed.count:  # only a scenario with consumers lists this checker
         checkers = (*checkers, feed)
+    if revocations.count or revocations.ran(validity.evidence):  # no run before release 0.21.0 lists it
+        checkers = (*checkers, revocations)
     violations = [violation for one in checkers for violation in one.violations]
     not_run = [one.name for one in checkers if not (one.count or one.ran(validity.evidence))]
     figures = {f"violations, {one.name}": Figure(one.count, gate=0) for one in checkers}

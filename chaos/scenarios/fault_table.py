@@ -72,6 +72,15 @@ FAULTS: Final[Mapping[str, FaultKind]] = {
         disables=True,
         hits_leader=True,
     ),
+    "revoke-and-kill": FaultKind(
+        "The leader gets SIGKILL just after it has revoked a key and a login, and restarts later. Its successor is "
+        "sent writes with both",
+        2,
+        (),
+        _PROCESS,
+        disables=True,
+        hits_leader=True,
+    ),
     "stop": FaultKind("The node gets SIGTERM, and restarts later", 2, _NODE, _PROCESS, disables=True),
     "kill-all": FaultKind("All nodes get SIGKILL at once, and restart later", 2, (), _PROCESS, disables=True),
     "transfer": FaultKind("The leader is asked to hand over", None, hits_leader=True),

@@ -15,6 +15,7 @@ from chaos.faults.disk import FullDisk, PowerLoss, SlowSyncs
 from chaos.faults.network import Loss, OneWay
 from chaos.faults.orders import DelayReply, DropCancel, DropReply, DropRequest, InsteadOfReply, Silence
 from chaos.faults.process import Kill, KillAll, Pause, Stop
+from chaos.faults.revocation import RevokeAndKill
 from chaos.faults.several import Several
 from chaos.faults.syncs import HeldSyncs
 from chaos.faults.tcp import Cut, Hold, HoldAll, Reset, RoundTrip
@@ -47,6 +48,7 @@ _ON_NODES: Final[Mapping[str, Callable[[Step, list[str]], Fault]]] = {
 _ON_LEADER: Final[Mapping[str, Callable[[str, Traffic], Fault]]] = {
     "isolate-and-kill": IsolateAndKill,
     "isolate-and-pause": IsolateAndPause,
+    "revoke-and-kill": RevokeAndKill,
 }
 
 

@@ -33,6 +33,7 @@ from consensus.protocol.peers import Peer
 from consensus.protocol.raft import Raft
 from consensus.protocol.sync_barrier import SyncBarrier
 from consensus.protocol.transport import Transport
+from consensus.replica import Replica
 from consensus.snapshotting.snapshots import Snapshots
 from node.exchange import machine
 from node.exchange.commands import RaiseRules
@@ -248,6 +249,11 @@ def _newest_rules() -> Iterator[None]:
         yield
 
 
+async def _never_wait(self: Replica) -> bool:
+    """Injected bug: check credentials against whatever part of the log a new leader has applied."""
+    return False
+
+
 MUTATIONS: tuple[Mutation, ...] = (
     Mutation(
         "no-fsync",
@@ -402,11 +408,19 @@ MUTATIONS: tuple[Mutation, ...] = (
         quick=True,
     ),
 )
+# The simulator has no API server, so only real nodes can show these.
+API_MUTATIONS: tuple[Mutation, ...] = (
+    Mutation(
+        "stale-credentials",
+        "a new leader checks keys and logins before it has caught up",
+        _replaced(Replica, "catch_up", _never_wait),
+    ),
+)
 
 
 def named(name: str) -> Mutation:
     """Return the injectable bug with this name. Raises KeyError."""
-    return {mutation.name: mutation for mutation in MUTATIONS}[name]
+    return {mutation.name: mutation for mutation in (*MUTATIONS, *API_MUTATIONS)}[name]
 
 
 def hunt(mutation: Mutation, seeds: range = range(SEEDS_MAX)) -> Verdict | None:

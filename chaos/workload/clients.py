@@ -33,6 +33,7 @@ from chaos.workload.plain_http import OneNode, PlainHttp
 from chaos.workload.plain_socket import PlainSocket
 from chaos.workload.plan import Intent, Listed
 from chaos.workload.python_client import ClientRest, ClientSocket, client
+from chaos.workload.revoker import Revoker
 from node.host.runtime import entropy
 from qaexchange import TrioClient
 from qaexchange.websocket.packing import RECORDS_MIN
@@ -137,10 +138,14 @@ class Workload:
         trust: ssl.SSLContext | None = None,
         fix: Sequence[tuple[str, int]] = (),
         admin: TrioClient | None = None,
+        revokes: bool = False,
     ) -> None:
         """Create the test clients. `trust` is the TLS context for nodes that serve HTTPS. If `fix` lists the nodes' FIX
-        addresses, one more client trades over FIX. `admin` creates the users and funds their accounts.
+        addresses, one more client trades over FIX. `admin` creates the users and funds their accounts. With
+        `revokes`, one more user revokes keys and logins, and then writes with them.
         """
+        self.revoker: Revoker | None = None
+        self._revokes = revokes
         self._admin = admin
         self._admin_id = ""
         self._shared_account = ""
@@ -184,6 +189,8 @@ class Workload:
             if self._size.batch == 1 and self._size.probes:
                 for url in self._urls:
                     streams.start_soon(self._probe, url)
+            if self.revoker is not None:
+                streams.start_soon(self.revoker.run)
             async with trio.open_nursery() as nursery:
                 for trader in self._clients:
                     nursery.start_soon(self._trade, trader)
@@ -282,6 +289,10 @@ class Workload:
         for one in self._clients:
             others = [held for held, user in self._accounts.items() if user is not self._accounts[one.account_id]]
             one.other_account = others[0] if others else ""
+        if self._revokes:
+            user = await self._user(f"chaos-{run}-revoker")
+            self.revoker = Revoker(user, self._logins[user].password, self._urls, self._history, self._trust)
+            await self.revoker.prepare()
 
     async def _user(self, name: str) -> TrioClient:
         made = await self._open.enter_async_context(

@@ -26,7 +26,7 @@ VALUES = {
 }
 HARMLESS = ("delay", "clock", "reset")  # these leave every node and link working
 FREQUENT = ["kill", "kill", "pause", "pause", "isolate", "hang-disk", "transfer", "transfer", "reset", "delay", "delay"]
-DEPOSING = ("isolate-and-kill", "isolate-and-pause")
+DEPOSING = ("isolate-and-kill", "isolate-and-pause", "revoke-and-kill")
 ENDS_BURST = ("transfer", "kill-all", "lose-majority")
 
 

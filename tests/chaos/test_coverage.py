@@ -59,7 +59,7 @@ def test_on_other_machines_a_refused_connection_is_a_restart_only_if_the_leader_
 
 
 def test_missing_evidence_is_not_recorded():
-    assert set(counts([]).values()) == {0}
+    assert [key for key, count in counts([]).items() if count != 0] == ["revocation"]
     assert set(counts([], setup=WRITE).values()) == {None}  # a run of an earlier release
     attached = counts([], setup=Setup(0, SETUP.nodes, is_attached=True), has_log=False)
     assert [key for key, count in attached.items() if count is not None] == ["reads", "catch-up"]

@@ -40,6 +40,7 @@ BUGS = {  # each with the guarantee that it breaks
     "skipped-request-record": "retry",
     "endless-lease": "reads",
     "hung-leader-stays": "hung-leader",
+    "stale-credentials": "revocation",
 }
 UNTESTED = {"sign-off": [], "sign-off-without-root": ["power-cut"]}
 
@@ -80,6 +81,7 @@ def test_a_run_counts_the_leaders_that_it_deposed_and_keeps_its_settings(tmp_pat
         ("isolate", "acknowledged-before-commit"),
         ("isolate-and-kill", "acknowledged-before-commit"),
         ("isolate-and-pause", "endless-lease"),
+        ("revoke-and-kill", "stale-credentials"),
     ],
 )
 def test_one_fault_alone_finds_a_planted_bug(fault, bug, tmp_path):

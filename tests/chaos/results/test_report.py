@@ -186,7 +186,7 @@ def test_a_passed_run_says_what_it_did_not_test_or_judge(tmp_path, monkeypatch):
         assert re.search("a retry runs once +tested 3 times", text)
         assert re.search("reads are not stale +not recorded", text)
         assert "were not judged, because no scenario file set max_outage; the longest was 15.00 s" in text
-    assert "1 of 6 guarantees" in page
+    assert "1 of 7 guarantees" in page
     assert all(kept in page for kept in ("# &lt;mine&gt;", "release 1.2.3", "election_min_ms</dt><dd>777"))
     assert directory.load_verdict(tmp_path / "run").notes == []
 
