@@ -135,9 +135,10 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """The settings in `cluster.toml` for funding and for instruments' terms."""
+    """The settings in `cluster.toml` for funding and for instruments' terms, and those that the status shows."""
 
     funding: FundingSettings
+    raft: dict[str, int] = field(default_factory=dict)  # the `[raft]` table
     demo: bool = False  # bots trade, and any user may fund an account
     margins_cover_a_day: bool = False  # reject instruments whose margin does not cover a day's price limit
     # Returns the terms of the new months of EXCHANGE.product, or None if the file lists none.
@@ -164,6 +165,7 @@ class Process:
 
     supervisor: Supervisor = field(default_factory=Supervisor)  # runs the tasks that safety does not depend on
     mailer: Mailer | None = None  # None: mail is disabled
+    boot_id: str = ""  # changes when the machine starts
     workers: int = 0  # number of API worker processes
     worker_command: Sequence[str] = ()  # command line that starts an API worker
     password_threads: int = 1  # passwords that may be hashed at once

@@ -95,6 +95,8 @@ class BackupsPort(Protocol):
 
     def open(self, *, record: bool = True) -> AbstractAsyncContextManager[AsyncIterator[bytes]]: ...
 
+    def open_log(self, first: int) -> AbstractAsyncContextManager[AsyncIterator[bytes]]: ...
+
 
 # "page" is for lists (`api.queries.history_pages.page`), and "series" for charts (`api.diff.market_data.history`).
 Form = Literal["rows", "csv", "parquet", "json", "page", "series"]

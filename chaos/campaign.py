@@ -25,7 +25,7 @@ from chaos.records.history import THE_PROGRAM, AnyRecord, Done, Fault, HistoryEr
 from chaos.results import verdict
 from chaos.results.guarantees import Tested, tested
 from chaos.results.junit import junit
-from chaos.results.report import Report, title
+from chaos.results.report import Report, by_importance, title
 from chaos.results.timeline import timeline
 from chaos.run import RunOptions, run_scenario
 from chaos.scenarios import Scenario
@@ -98,10 +98,9 @@ def attach(
             status.update("judging")
             outcome = judge(to, console)
     except KeyboardInterrupt:
-        if file is None:
-            raise
         outcome = "invalid"
-        _print(console, "  [red]interrupted[/]", "" if directory.load_run(to).unhealed else "; no fault is active")
+        is_healed = file is not None and not directory.load_run(to).unhealed
+        _print(console, "  [red]interrupted[/]", "; no fault is active" if is_healed else "")
     _print_failover_times(_show(to), console)
     _print(console, "", f"{to / directory.PAGE}")
     return exit_status([outcome])
@@ -188,11 +187,12 @@ def _print_exchange(place: Path, ended: directory.Run, result: verdict.Verdict, 
     missed = [name for name in result.not_run if name not in ended.unused_checks]
     if missed and not is_brief:
         _print(console, "", f"  checks not run, for lack of evidence: {'; '.join(map(title, missed))}")
-    for violation in result.violations[:VIOLATIONS_PRINTED]:
+    count = max(VIOLATIONS_PRINTED, len({violation.judge for violation in result.violations}))
+    for violation in by_importance(result.violations)[:count]:
         where = f" (history, line {', '.join(map(str, violation.lines))})" if violation.lines else ""
         _print(console, "", f"  VIOLATION ({title(violation.judge)}): {violation.message}{where}")
-    if len(result.violations) > VIOLATIONS_PRINTED:
-        _print(console, "", f"  and {len(result.violations) - VIOLATIONS_PRINTED} more")
+    if len(result.violations) > count:
+        _print(console, "", f"  and {len(result.violations) - count} more")
 
 
 def _print_tested(rows: Sequence[Tested], subject: str, console: Console) -> None:

@@ -25,6 +25,7 @@ from node.cli.options import AsOption, ConfigOption
 lazy from api.ctp.errors import SetupError
 lazy from api.ctp.library import launch
 lazy from chaos import campaign
+lazy from chaos.attach.cluster import running_config
 lazy from chaos.attach.file import load
 lazy from chaos.lab.capabilities import detect, why_unavailable
 lazy from chaos.program.options import WAIT_S, ProgramOptions
@@ -39,6 +40,7 @@ lazy from chaos.scenarios.steps import CLIENT, FOR_PROGRAMS
 lazy from chaos.sim import cli
 lazy from chaos.sim.mutations import API_MUTATIONS, MUTATIONS
 lazy from chaos.sim.world import Settings
+lazy from chaos.workload.clients import FUNDS
 lazy from node.cli import cluster, credentials
 lazy from node.cli.cluster import RequestFailed
 lazy from node.host.config.loader import ClusterConfig, find_config, load_config
@@ -294,14 +296,14 @@ def attach(
     user: AsOption = None,
     confirm: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="Allow the faults of FILE on the cluster with this id, without asking."),
+        typer.Option(metavar="NAME", help="Allow the test on the cluster with this id, without asking."),
     ] = None,
 ) -> None:
     """Trade on a running cluster while your commands or other tools inject faults, and check the result.
 
     Do not use this on a live market: it creates users, deposits large amounts and trades against any open order.
     Log in as an administrator, or add `--as admin`. The administrator creates the users, funds the accounts, and
-    downloads a backup of each node for the checks that need the log. The result names every check that could not run.
+    downloads each node's log for the checks. The result names every check that could not run.
 
     Exit status: 0 if the run passed, 1 if it failed, 2 if it was invalid.
     """
@@ -309,38 +311,42 @@ def attach(
         raise typer.BadParameter(f"--duration: a number from 1 to 86,400 is required, not {duration}")
     to = _new(report)
     config = find_config(config, {})  # a forgotten variable must not aim the test at another cluster
-    loaded = load_config(config)
+    loaded = running_config(load_config(config))
     faults = None if file is None else load(file, [node.name for node in loaded.nodes])
-    if faults is not None or confirm is not None:
-        _confirm_cluster(loaded, confirm)
+    if faults is not None or confirm is not None or not loaded.api.open_registration:
+        _confirm_cluster(loaded, confirm, has_faults=faults is not None)
     try:
-        token = _admin_token(config, user)
+        token = _admin_token(loaded, user)
     except RequestFailed as error:  # its own exit status would stand for a violation
         raise ConfigError(f"cannot log in as an administrator: {error}") from None
-    if faults is not None:
-        _interrupt_on_sigterm()
+    _interrupt_on_sigterm()
     seconds = duration or (30 if faults is None else 0)
     raise typer.Exit(campaign.attach(loaded, seconds, seed, to, Console(), token, faults))
 
 
-def _confirm_cluster(config: ClusterConfig, name: str | None) -> None:
-    """Raise ConfigError unless the user gives the cluster's name, as an option or at a terminal."""
+def _confirm_cluster(config: ClusterConfig, name: str | None, *, has_faults: bool) -> None:
+    """Say what the test does, and raise ConfigError unless the user gives the cluster's name."""
     hosts = ", ".join(dict.fromkeys(node.api.host for node in config.nodes))
-    warning = f"the file's commands will break nodes of the cluster {config.id} on {hosts}"
+    typer.echo(
+        f"This test will {'break nodes of' if has_faults else 'trade on'} the cluster {config.id} on {hosts}. It "
+        f"leaves behind three users named chaos-…, deposits of {FUNDS:,} yuan in each of up to six accounts, their "
+        "positions, and their trades with anybody's open orders. Nothing undoes those trades.",
+        err=True,
+    )
     if name is None and (sys.stdin is None or not sys.stdin.isatty()):
-        raise ConfigError(f"{warning}; to allow that, add --confirm with the cluster's name")
+        raise ConfigError("nothing was done; to allow the test, add --confirm with the cluster's name")
     if name is None:
         try:
-            name = typer.prompt(f"{warning}. To allow that, type the cluster's name", err=True)
+            name = typer.prompt("To allow that, type the cluster's name", err=True)
         except typer.Abort:
             raise ConfigError("the cluster's name was not confirmed; nothing was done") from None
     if name != config.id:
         raise ConfigError(f"{config.path} is for the cluster {config.id}, not {name!r}; nothing was done")
 
 
-def _admin_token(path: Path, user: str | None) -> str:
+def _admin_token(config: ClusterConfig, user: str | None) -> str:
     """Return an administrator's token, or an empty string if there is no such login and the test clients need none."""
-    config = load_config(path)
+    path = config.path
     if user is not None or not (config.accounts.self_service_funding and config.api.open_registration):
         with credentials.connected(path, user=user, operates=True, timeout_s=60) as client:
             if credentials.MANAGE_CLUSTER not in client.me().permissions:

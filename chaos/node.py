@@ -6,6 +6,7 @@ As configured by `chaos.lab.node_control`, the node can:
 * kill itself at a failpoint named in a control file;
 * hold back its syncs, the applying of its log, or the writing or install of a snapshot, while other control files
   exist;
+* report a new boot id after a simulated power loss;
 * run with a planted bug that the checkers must find.
 
 The product never imports this module.
@@ -44,6 +45,7 @@ from consensus.protocol.raft import Raft
 from node.cli import main
 from node.history.snapshots import writer
 from node.host.config.loader import NodeConfig
+from node.host.runtime import boot
 from node.server.tasks.health import api_handover
 from storage.kernel_sync import KernelSync
 from storage.snapshot_store import Incoming
@@ -78,6 +80,8 @@ def patched(steering: NodeControl) -> Iterator[None]:
         for step, control in steering.holds.items():
             owner, name = _HELD_FUNCTIONS[step]
             patches.enter_context(_hold(owner, name, Path(control)))
+        if steering.boot_id and Path(steering.boot_id).exists():
+            patches.enter_context(mock.patch.object(boot, "BOOT_ID", Path(steering.boot_id)))
         if steering.bug:
             _plant(steering.bug, patches)
         if steering.applies:

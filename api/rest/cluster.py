@@ -36,7 +36,7 @@ from api.ports import MemberHistory
 from api.rest import rules
 from api.rest.route import Call, Result, Route, about_node, operate, write
 from api.rest.stream import TAR, Stream
-from api.schemas.trading import ChangeMembers, LeaderQuery, TransferLeadership
+from api.schemas.trading import ChangeMembers, LeaderQuery, LogQuery, TransferLeadership
 from consensus.errors import ChangeRefused, SnapshotFailed
 from consensus.ports import AddMember, Member, MemberChange, RemoveMember, ReplaceMember, ReplicaStatus
 from node.exchange.codec import encode_command
@@ -176,6 +176,8 @@ async def cluster(call: Call) -> Result:
             "keeps_up": status.keeps_up,
             "caught_up": status.caught_up,
             "election_min_ms": status.election_min_ms,
+            "raft": context.policy.raft,
+            "boot_id": context.process.boot_id,
             "majority_round_trip_ms": status.majority_round_trip_ms,
             "leaders_api_closed": is_leaders_api_closed(status),
             "usual_sync_ms": status.usual_sync_ms,
@@ -489,6 +491,19 @@ async def stream_backup(call: Call) -> Result:
     return Result(None, stream=Stream(context.backups.streams.open(), TAR, name, what))
 
 
+async def stream_log(call: Call) -> Result:
+    """Download this node's committed log entries as a tar archive, as `qaexchange chaos attach` does.
+
+    An archive of the whole log also has the snapshots from which it can be replayed. It has no trading history, and
+    does not count as a backup.
+    """
+    context = call.context
+    what = f"the log of {context.node} for user {call.principal.user_id}"
+    _note(call, "log download", context.node)
+    name = f"{context.cluster}-{context.node}-log.tar"
+    return Result(None, stream=Stream(context.backups.streams.open_log(call.query.first), TAR, name, what))
+
+
 ROUTES: Final[tuple[Route, ...]] = (
     about_node("/livez", livez),
     about_node("/readyz", readyz),
@@ -502,6 +517,7 @@ ROUTES: Final[tuple[Route, ...]] = (
     about_node("/api/errors", errors),
     operate("/admin/cluster/snapshot", any_of(P.MANAGE_CLUSTER), take_snapshot),
     operate("/admin/cluster/backup", any_of(P.MANAGE_CLUSTER), stream_backup, produces=TAR),
+    operate("/admin/cluster/log", any_of(P.MANAGE_CLUSTER), stream_log, produces=TAR, query=LogQuery),
     write("POST", "/admin/cluster/members", any_of(P.MANAGE_CLUSTER), change_members, ChangeMembers),
     write("POST", "/admin/cluster/transfer", any_of(P.MANAGE_CLUSTER), transfer, TransferLeadership),
 )

@@ -217,12 +217,12 @@ def write(
     return Route(method, path, allow, Access.WRITE, handler, query, reader, relief=relief)
 
 
-def operate(path: str, allow: Allow, handler: Handler, *, produces: str = JSON) -> Route:
+def operate(path: str, allow: Allow, handler: Handler, *, produces: str = JSON, query: type = ReadQuery) -> Route:
     """Create a POST route for an operation on one node, such as writing a snapshot.
 
     It requires a permission, any node serves it, and it does not change the exchange's state.
     """
-    return Route("POST", path, allow, Access.NODE, handler, produces=produces)
+    return Route("POST", path, allow, Access.NODE, handler, query, produces=produces)
 
 
 def about_node(path: str, handler: Handler, *, produces: str = JSON, query: type = ReadQuery) -> Route:

@@ -381,6 +381,11 @@ class LeaderQuery(Query, frozen=True, kw_only=True):
     wait_ms: Annotated[int, msgspec.Meta(ge=0, le=1_000)] = 0
 
 
+class LogQuery(Query, frozen=True, kw_only=True):
+    # The index of the first log entry to send. With 0, or an index that the node has trimmed, it sends all that it has.
+    first: Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)] = 0
+
+
 class WriteQuery(Query, frozen=True, kw_only=True):
     redirect: bool = False  # A follower answers with 307 and the leader's address, instead of with error 421.
 

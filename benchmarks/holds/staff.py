@@ -175,6 +175,7 @@ def operate_node(driver: Driver) -> None:
     send = driver.send
     send("POST /admin/cluster/snapshot")
     send("POST /admin/cluster/backup")
+    send("POST /admin/cluster/log")
     send("POST /admin/cluster/rules", level=None)
     config = driver.config
     shared = secrets.load_signing_keys(config)

@@ -11,7 +11,7 @@ import os
 import shlex
 import signal
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -48,21 +48,46 @@ def variables(config: ClusterConfig, name: str) -> dict[str, str]:
     }
 
 
+def save_heal_script(path: Path, fault: CommandFault, targets: Sequence[Mapping[str, str]]) -> None:
+    """Write a script that runs a fault's heal with each node's variables, even if it fails for one. Raises OSError."""
+    lines = [
+        f"# Heals the fault {fault.name!r}. This file is deleted once the nodes have recovered.",
+        "# If `qaexchange status` still shows a problem after you have run it, undo this command by hand:",
+        *(f"#   {line}" for line in fault.run.splitlines()),
+        f"cd {shlex.quote(str(Path.cwd()))} || exit",
+        f"heal={shlex.quote(fault.heal)}",
+        "status=0",
+    ]
+    for values in targets:
+        assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
+        lines.append(f'{assignments} /bin/sh -euc -- "$heal" || status=$?')
+    path.write_text("\n".join([*lines, 'exit "$status"', ""]), "utf-8")
+
+
+async def on_all(steps: Sequence[Callable[[], Awaitable[str]]]) -> str:
+    """Run a fault's command for all of its nodes at once. Return the first problem, or an empty string."""
+    problems = []
+
+    async def take(step: Callable[[], Awaitable[str]]) -> None:
+        problems.append(await step())
+
+    async with trio.open_nursery() as nursery:
+        for step in steps:
+            nursery.start_soon(take, step)
+    return next(filter(None, problems), "")
+
+
 class Commands:
-    """The two commands of one fault. Once `prepare` has returned, the caller must call `heal`."""
+    """The two commands of one fault, for one node. Once `prepare` has returned, the caller must call `heal`."""
 
     def __init__(self, fault: CommandFault, values: Mapping[str, str], to: Path) -> None:
-        self.script = to / directory.HEAL_SCRIPT
         self._fault = fault
         self._values = values
         self._output = to / directory.COMMAND_OUTPUT
         self._healer: subprocess.Popen[bytes] | None = None
 
     def prepare(self) -> None:
-        """Save the heal as a script, and start the shell that will run it. Raises OSError."""
-        exports = [f"export {name}={shlex.quote(value)}" for name, value in self._values.items()]
-        lines = ["set -eu", f"cd {shlex.quote(str(Path.cwd()))}", *exports, self._fault.heal, ""]
-        self.script.write_text("\n".join(lines), "utf-8")
+        """Start the shell that will run the heal. Raises OSError."""
         self._healer = self._start(_WHEN_TOLD, self._fault.heal, subprocess.PIPE)
 
     async def run(self) -> str:
@@ -85,8 +110,6 @@ class Commands:
                 if problem:
                     await trio.sleep(HEAL_PAUSE_S)
                     problem = await self._try_to_heal()
-        if not problem:
-            self.script.unlink(missing_ok=True)
         return problem
 
     async def _try_to_heal(self) -> str:

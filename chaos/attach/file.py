@@ -12,6 +12,7 @@ from chaos.scenarios import files
 from chaos.scenarios.targets import ROLES
 from chaos.scenarios.toml_file import Wrong, check_ranges, read
 
+ALL: Final = "all"  # as `node`
 NAME_CHARS_MAX: Final = 60
 _RANGES: Final = {
     "max_outage": files.RANGES["max_outage"],
@@ -21,7 +22,7 @@ _RANGES: Final = {
     "pause_ms": ("a number of milliseconds", 0, 1_000),
 }
 _TOP_KEYS: Final = ("max_outage", "max_recovery", "pause_ms", "faults")
-_FAULT_KEYS: Final = ("name", "node", "run", "heal", "seconds", "timeout")
+_FAULT_KEYS: Final = ("name", "node", "run", "heal", "seconds", "timeout", "power_cut")
 _EXAMPLE: Final = "write a line [[faults]] for each fault, and below it its commands as run = '…' and heal = '…'"
 
 
@@ -30,9 +31,10 @@ class CommandFault:
     name: str
     run: str
     heal: str
-    node: str = "leader"  # a name, or one of `ROLES`
+    node: str = "leader"  # a name, one of `ROLES`, or `ALL`
     seconds: float = 10  # from the end of `run` until `heal`
     timeout: float = 60  # for each command, in seconds
+    power_cut: bool = False  # `run` cuts the power of the node's machine
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,9 @@ def _fault(table: Mapping[str, Any], names: Sequence[str]) -> CommandFault:
     fault = CommandFault(**table)
     if not (isinstance(fault.name, str) and fault.name.isprintable() and 0 < len(fault.name) <= NAME_CHARS_MAX):
         raise Wrong(f"name = {fault.name!r}: use one line of 1 to {NAME_CHARS_MAX} characters", "name")
-    allowed = (*ROLES, *names) if len(names) > 1 else ("leader", *names)
+    allowed = (*ROLES, *names, ALL) if len(names) > 1 else ("leader", *names, ALL)
     if fault.node not in allowed:
         raise Wrong(f"node = {fault.node!r}: use one of {', '.join(allowed)}", "node")
+    if not isinstance(fault.power_cut, bool):
+        raise Wrong(f"power_cut = {fault.power_cut!r}: use true or false, without quotes", "power_cut")
     return fault

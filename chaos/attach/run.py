@@ -5,25 +5,26 @@ from __future__ import annotations
 import shlex
 import signal
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from pathlib import Path
 
 import trio
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
-from chaos.attach.backups import fetch_logs
+from chaos.attach.cluster import raft_settings
 from chaos.attach.faults import Injector, NotHealed
 from chaos.attach.file import FaultFile
+from chaos.attach.logs import LogDownloader, remote_nodes
 from chaos.faults import NotInjected
 from chaos.load.traffic import Attached, Stuck, Traffic, Watcher, traffic
 from chaos.records import directory
 from chaos.records.directory import Run
-from chaos.records.history import AnyRecord, Done, History, Unchecked
+from chaos.records.history import History, Unchecked
 from chaos.run import COMMAND, recorded
 from chaos.workload import Size
 from node.host.config.loader import ClusterConfig
 from node.host.security import client_tls
-from node.host.status.cluster_status import StatusPoller
+from node.host.status.cluster_status import NodeView, StatusPoller
 from qaexchange import TrioClient
 
 
@@ -39,11 +40,13 @@ async def run_on_cluster(
 ) -> Run:
     """Let test clients trade for `seconds`, or until the file's faults are over if that is later.
 
-    The nodes' Raft logs are read from their data directories on this machine. With an administrator's token, the
-    other logs come from backups. KeyboardInterrupt is re-raised after healing and saving. `on_unhealed` is told
-    of a failed heal even if the results cannot be saved.
+    `config` comes from `chaos.attach.cluster`. The nodes' Raft logs are read from their data directories on this
+    machine. With an administrator's token, the other logs are downloaded.
+
+    KeyboardInterrupt is re-raised after healing and saving. `on_unhealed` is told of a failed heal even if the results
+    cannot be saved.
     """
-    releases: set[str] = set()
+    views: list[NodeView] = []
     injector: Injector | None = None
 
     async def act(watched: Watcher) -> None:
@@ -51,9 +54,10 @@ async def run_on_cluster(
         if file is not None:
             (to / directory.SCENARIO).write_text(file.text, "utf-8", newline="")
         async with StatusPoller(config) as poller:
-            releases.update(view.release for view in (await poller.look()).views)
+            views.extend((await poller.look()).views)
             if file is None:
-                async with _trading(config, _size(config, admin_token), seed, to, watched, admin_token):
+                trading = _trading(config, _size(config, admin_token), seed, to, watched, admin_token)
+                async with trading, _cancelled_by_signals():
                     await trio.sleep(seconds)
                 return
             injector = Injector(config, file, poller, to, seed)
@@ -68,7 +72,8 @@ async def run_on_cluster(
         unhealed = "" if injector is None else injector.unhealed
         try:
             if (to / directory.RUN).exists():
-                run = replace(directory.load_run(to), release=" and ".join(sorted(releases)), unhealed=unhealed)
+                release = " and ".join(sorted({view.release for view in views}))
+                run = replace(directory.load_run(to), release=release, raft=raft_settings(views), unhealed=unhealed)
                 directory.save(to, run)
         finally:
             if unhealed:
@@ -115,7 +120,7 @@ def _described(config: ClusterConfig, seconds: float, seed: int, file: FaultFile
         seed=seed,
         command=shlex.join([*COMMAND, "attach", *words]),
         unused_checks=(),
-        raft=asdict(config.raft),
+        hosts={node.name: str(node.api) for node in config.nodes},
     )
 
 
@@ -129,30 +134,24 @@ def _size(config: ClusterConfig, admin_token: str, pause_s: float = Size.pause_s
 async def _trading(
     config: ClusterConfig, size: Size, seed: int, to: Path, watched: Watcher, admin_token: str
 ) -> AsyncIterator[Traffic]:
-    """Run the test clients until the block ends, and then collect the nodes' logs."""
-    first_index = 0  # of the first request that the history records
+    """Run the test clients until the block ends, and collect the nodes' logs meanwhile."""
+    trust = client_tls.trust(config)
+    remote = remote_nodes(config)
+    logs = LogDownloader(remote if admin_token else [], admin_token, trust, to)
 
-    def note(line: int, record: AnyRecord) -> None:
-        nonlocal first_index
-        if not first_index and isinstance(record, Done):
-            first_index = record.log_index
-        watched(line, record)
-
-    async def fetch(history: History) -> None:
-        if admin_token:
-            fetching = fetch_logs(config, admin_token, first_index, to / directory.LOG)
-            for reason in await trio.to_thread.run_sync(lambda: list(fetching)):
-                history.write(Unchecked(history.now(), reason))
-        elif not all(config.node_dir(node.name).is_dir() for node in config.nodes):
+    async def finish(history: History) -> None:
+        for reason in await logs.finish():
+            history.write(Unchecked(history.now(), reason))
+        if remote and not admin_token:
             history.write(Unchecked(history.now(), "logs on other machines need an administrator; add --as admin"))
 
     urls = [node.api_url for node in config.nodes]
-    async with TrioClient(urls, timeout_s=60, ssl_context=client_tls.trust(config)) as admin:
+    async with aclosing(logs), TrioClient(urls, timeout_s=60, ssl_context=trust) as admin:
         if admin_token:
             admin.use_token(admin_token)
-        async with traffic(
-            config, urls, to, seed, size, note, Attached(admin if admin_token else None, fetch)
-        ) as running:
+        await logs.update()
+        attached = Attached(admin if admin_token else None, logs.run, finish)
+        async with traffic(config, urls, to, seed, size, watched, attached) as running:
             for reason in _missing_clients(config, size):
                 running.history.write(Unchecked(running.history.now(), reason))
             yield running

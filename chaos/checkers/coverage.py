@@ -16,6 +16,7 @@ from chaos.checkers.base import Checker
 from chaos.checkers.requests import key_of_command
 from chaos.records.evidence import Step
 from chaos.records.history import (
+    POWER_CUT,
     READER,
     THE_PROGRAM,
     AnyRecord,
@@ -33,6 +34,7 @@ from chaos.results.outages import WRITES
 from node.exchange.events import RequestRepeated
 
 CLAIM_S: Final = 0.05  # far longer than a running node needs to handle a read
+POWER_CUT_S: Final = 5.0  # far shorter than the half minute after which Linux writes unsynced data by itself
 NOT_RUNNING: Final = "not running"  # the problem of a node that refuses connections
 
 
@@ -48,6 +50,7 @@ class Coverage(Checker):
         self._retries = _Retries()
         self._deposed_reads = _DeposedReads()
         self._power_cuts = 0
+        self._reboots = _Reboots()
         self._hung_leaders = _HungLeaders()
         self._restarts = _Restarts()
         self._late_writes = _LateWrites()
@@ -61,6 +64,7 @@ class Coverage(Checker):
         self._retries.record(record)
         self._deposed_reads.record(record, self._setup)
         self._power_cuts += _is_power_cut_of_all(record, self._setup)
+        self._reboots.record(record, self._setup)
         self._hung_leaders.record(record, self._setup)
         self._restarts.record(record, self._setup)
         self._late_writes.record(record, self._setup)
@@ -77,7 +81,7 @@ class Coverage(Checker):
         has_faults = self._setup is not None and not self._setup.is_attached
         counts = {
             "commit": self._lost_entries.count() if has_log else None,
-            "power-cut": self._power_cuts if has_faults else None,
+            "power-cut": self._power_cuts if has_faults else self._reboots.count(),
             "retry": self._retries.count if has_log else None,
             "reads": self._deposed_reads.count,
             "hung-leader": self._hung_leaders.count if has_faults else None,
@@ -285,6 +289,59 @@ class _Restarts:
             self.count += record.node in self._behind
             self._behind.discard(record.node)
             self._stopped_at.pop(record.node, None)
+
+
+class _Reboots:
+    """Counts the declared power cuts of a deployed cluster that the nodes' status confirms.
+
+    All nodes must have been silent at the same time, while writes were open and soon after one was acknowledged. Each
+    must then have come back with a new boot id.
+    """
+
+    def __init__(self) -> None:
+        self._count = 0
+        self._boot_ids: dict[str, str] = {}  # by node, the newest
+        self._silent: set[str] = set()
+        self._open_writes: set[int] = set()
+        self._last_write_s = -inf
+        self._last_answer_s = 0.0
+        self._is_declared = False
+        self._cut: dict[str, str] = {}  # the nodes that have not started again since the cut, with their old boot ids
+
+    def count(self) -> int | None:
+        return self._count if self._boot_ids else None
+
+    def record(self, record: AnyRecord, setup: Setup) -> None:
+        if isinstance(record, Fault) and record.phase == "injected":
+            self._is_declared = record.name == POWER_CUT and set(record.nodes or ()) == set(setup.nodes.values())
+            self._cut = {}
+        elif isinstance(record, Invoke) and record.action in WRITES:
+            self._open_writes.add(record.op)
+        elif isinstance(record, Done):
+            self._open_writes.discard(record.op)
+            if record.log_index:
+                self._last_write_s = record.at_s
+        elif isinstance(record, Seen) and record.problem:
+            self._record_silence(record.node, set(setup.nodes.values()))
+        elif isinstance(record, Seen) and record.boot_id:
+            self._record_answer(record)
+
+    def _record_silence(self, node: str, names: set[str]) -> None:
+        self._silent.add(node)
+        is_trading = bool(self._open_writes) and self._last_answer_s - self._last_write_s <= POWER_CUT_S
+        if self._is_declared and is_trading and self._silent == names == self._boot_ids.keys():
+            self._is_declared = False
+            self._cut = dict(self._boot_ids)
+
+    def _record_answer(self, seen: Seen) -> None:
+        self._silent.discard(seen.node)
+        self._last_answer_s = seen.at_s
+        self._boot_ids[seen.node] = seen.boot_id
+        old_boot_id = self._cut.pop(seen.node, None)
+        if old_boot_id == seen.boot_id:
+            self._cut = {}
+        elif old_boot_id is not None and not self._cut:
+            self._count += 1
 
 
 @dataclass(slots=True)

@@ -17,6 +17,7 @@ from chaos.disk.mount import MountedDisk
 from chaos.faults import NotInjected, OnOneNode
 from chaos.faults.process import kill_node
 from chaos.lab.harness import Harness
+from node.host.runtime import entropy
 from node.host.status.cluster_status import StatusPoller
 from node.ops.local.cluster import describe_exit
 from storage.record import written_bytes
@@ -71,6 +72,7 @@ class PowerLoss:
         disk = _disk(harness, node)
         self._lost[node] = await trio.to_thread.run_sync(disk.lose_power, self.torn)
         await trio.to_thread.run_sync(disk.mount)  # now, so that it does not count as the node's recovery
+        harness.boot_id_path(node).write_bytes(entropy.random_bytes(16))
 
     async def verify(self, harness: Harness) -> str:
         for node in self.nodes:

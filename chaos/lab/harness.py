@@ -137,6 +137,7 @@ class Harness:
             ends=str(self.end_path(name)),
             syncs=str(self.syncs_path(name)),
             holds={step: str(self.hold_path(name, step)) for step in get_args(SnapshotStep)},
+            boot_id=str(self.boot_id_path(name)),
             applies=str(self.apply_path(name)),
             bug=bug,
         )
@@ -168,6 +169,10 @@ class Harness:
     def apply_path(self, node: str) -> Path:
         """Return the path of the file that tells a node to apply no log entries (`chaos.node`)."""
         return self.config.data_dir / f"{node}-apply.held"
+
+    def boot_id_path(self, node: str) -> Path:
+        """Return the path of the file with the boot id that a node has had since a power loss (`chaos.node`)."""
+        return self.config.data_dir / f"{node}.boot"
 
     def clock_path(self, node: str) -> Path:
         """Return the path of the node's clock offset file (`chaos.lab.clocks`)."""

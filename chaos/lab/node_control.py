@@ -34,4 +34,5 @@ class NodeControl(msgspec.Struct, frozen=True, kw_only=True):
     syncs: str = ""  # path of the file that, while it exists, gives the seconds by which each sync is delayed
     holds: dict[SnapshotStep, str] = {}  # path of such a file for each of these steps
     applies: str = ""  # path of the file that, while it exists, keeps the node from applying log entries
+    boot_id: str = ""  # path of the file that, once it exists, stands in for the boot id of the machine
     bug: str = ""  # name of a bug in `chaos.sim.mutations`

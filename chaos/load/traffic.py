@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -22,6 +22,7 @@ from qaexchange import TrioClient
 
 LOOK_S: Final = 0.1
 CONVERGE_S: Final = 60.0
+CANCEL_S: Final = 15.0  # for the orders of a run that ends early
 
 Watcher = Callable[[int, AnyRecord], None]
 
@@ -45,9 +46,10 @@ class Traffic:
 
 @dataclass(frozen=True, slots=True)
 class Attached:
-    """The administrator's client and the final step of a `chaos attach` run."""
+    """The administrator's client and the further steps of a `chaos attach` run."""
 
     admin: TrioClient | None  # creates the users, and funds their accounts
+    collect: Callable[[], Awaitable[None]]  # collects more evidence until it is cancelled
     finish: Callable[[History], Awaitable[None]]  # collects more evidence at the end
 
 
@@ -65,6 +67,8 @@ async def traffic(
     final state.
     """
     keeper = LogCollector({node.name: config.node_dir(node.name) for node in config.nodes}, to / directory.LOG)
+    if attached is not None:
+        keeper.look()  # before a snapshot can replace the one from which the run is replayed
     try:
         with History.create(to / directory.HISTORY) as history:
             history.recorded = watcher
@@ -76,10 +80,13 @@ async def traffic(
                 urls, history, seed=seed, size=size, trust=trust, fix=fix, admin=admin, revokes=revokes
             ) as workload:
                 names = {url: node.name for url, node in zip(urls, config.nodes, strict=True)}
-                history.write(Setup(history.now(), names, is_attached=attached is not None))
-                async with trio.open_nursery() as beside:
+                history.write(Setup(history.now(), names, is_attached=attached is not None, needs_log=True))
+                cleanup = nullcontext() if attached is None else _cancelling_orders_on_error(workload, history)
+                async with cleanup, trio.open_nursery() as beside:
                     beside.start_soon(watch, config, history)
                     beside.start_soon(keeper.run)
+                    if attached is not None:
+                        beside.start_soon(attached.collect)
                     async with trio.open_nursery() as clients:
                         clients.start_soon(workload.run)
                         yield Traffic(workload, history, keeper)
@@ -100,6 +107,22 @@ async def traffic(
         keeper.finish()
         if attached is not None:
             keeper.detach()
+
+
+@asynccontextmanager
+async def _cancelling_orders_on_error(workload: Workload, history: History) -> AsyncIterator[None]:
+    """Leave no live orders on a user's cluster if the run is interrupted, or fails."""
+    try:
+        yield
+    except BaseException:
+        is_done = False
+        with trio.move_on_after(CANCEL_S, shield=True):
+            is_done = await workload.cancel_orders()
+        if is_done:
+            history.note("the test clients' orders were cancelled")
+        else:
+            history.note("the test clients' orders could not be cancelled; their users are named chaos-…")
+        raise
 
 
 async def converged(config: ClusterConfig, history: History, *, busy: bool = False) -> None:

@@ -8,7 +8,7 @@ cluster/        cluster.toml and the nodes' data directories; deleted if the run
 logs/           the nodes' log output
 verdict.json    the checkers' result (`chaos.results.verdict`)
 commands.log    the output of the commands that `chaos attach` ran
-heal.sh         heals the active fault of `chaos attach`; deleted once that is healed
+heal.sh         heals the active fault of `chaos attach`; deleted once the nodes have recovered
 program.log     the output of a user's program
 fills.jsonl     that program's own record of its fills (`chaos.checkers.own_records`)
 """
@@ -71,7 +71,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     cores: int = 0  # of the machine
     unused_checks: Sequence[str] = SPECIAL_CHECKS  # the checkers for which the scenario provides no evidence
     release: str = ""  # of qaexchange; for `attach`, of the nodes
-    raft: Mapping[str, int] = {}  # all `[raft]` settings in the cluster's configuration
+    raft: Mapping[str, int] = {}  # all `[raft]` settings of the nodes
+    hosts: Mapping[str, str] = {}  # for `attach`: each node's API address; `machine` then ran only the test clients
     bug: str = ""  # planted in the nodes
     unhealed: str = ""  # which fault is still active on the user's cluster, and how to heal it
 

@@ -120,6 +120,11 @@ class Evidence:
         self._before = snapshot.header.index
         return Begin(rebuilt.machine, rebuilt.hub.private.numbers(), rebuilt.hub.private.start_seq)
 
+    @property
+    def first_replayed(self) -> int:
+        """The index of the first entry that `steps` yields. Call `begin` first."""
+        return self._before + 1
+
     def steps(self, begin: Begin) -> Iterator[Step]:
         """Replay the Raft log through a fresh exchange and yield each entry, up to the last one known to be committed.
         Raises LogError, CodecError.

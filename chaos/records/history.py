@@ -31,6 +31,7 @@ Level = Literal["", "linearizable", "leader", "stale"]
 
 RUN_ENDED: Final = "the run ended before the answer came"  # error of a request abandoned at the end of a run
 THE_PROGRAM: Final = "(program)"  # the target of a fault that hits an order of a user's program
+POWER_CUT: Final = "power cut command"  # the mechanism of a fault of `chaos attach` that is declared a power cut
 READER: Final = "reader of "  # before a URL: the name of a client that reads only from that node, without retries
 BUFFER_BYTES: Final = 1 << 18  # write buffer; the history is never held in memory
 
@@ -118,6 +119,7 @@ class Seen(Record, frozen=True, gc=False, tag="seen"):
     leads_to: int = 0  # the last index in its log, if it says that it leads and can commit; 0 before release 0.19.0
     unlinked: tuple[str, ...] = ()  # if it leads, the members to which it has no connection
     compiled_failed: bool | None = None  # it restarted interpreted after an exception; None before release 0.20.0
+    boot_id: str = ""  # changes whenever its machine starts; empty before release 0.21.0
 
 
 class Held(Record, frozen=True, gc=False, tag="held"):
@@ -302,6 +304,7 @@ class Setup(Record, frozen=True, gc=False, tag="setup"):
 
     nodes: Mapping[str, str]  # the URL that the test clients use → the node's name
     is_attached: bool = False  # others cause the faults, so the history does not prove what they were
+    needs_log: bool = False  # the run is invalid without the log of its whole duration; so from release 0.21.0 on
 
 
 AnyRecord = (

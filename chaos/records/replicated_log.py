@@ -4,8 +4,8 @@
 survives compaction.
 
 `ReplicatedLog` reads all nodes' logs side by side. Index and term identify an entry (Raft's log matching property); a
-first pass finds which entry survived at each index. A backup can stand in for the segments of a node
-(`chaos.attach.backups`).
+first pass finds which entry survived at each index. Downloaded archives can stand in for the segments of a node
+(`chaos.attach.logs`).
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -43,6 +44,7 @@ from storage.snapshot_store import DamagedSnapshot, Snapshot
 from storage.wal_reader import WalReader
 
 BACKUP: Final = "backup.tar"
+LATER_ENTRIES: Final = "from-*.tar"  # each begins with the last entry of the archive before it
 POLL_S: Final = 0.2  # much shorter than the time until a snapshot deletes a segment
 
 
@@ -178,6 +180,8 @@ class _Log:
                 found = decode_entry(payload)
                 if self.membership is None and entry.is_membership(found.command):
                     self.membership = entry.decode_membership(found.command)
+                if self.backup is not None:  # a node sends only committed entries
+                    self.committed = found.index
                 self._cut(found.index)
                 last = self.spans[-1] if self.spans else None
                 if last is not None and (last.last + 1, last.term) == (found.index, found.term):
@@ -225,9 +229,12 @@ class _Log:
         flip, continue with the next segment.
         """
         if self.backup is not None:
-            first, last = self.backup.manifest.log_first, self.backup.manifest.log_last
+            first = self.backup.manifest.log_first
             yield BASE, Base(first - 1, 0, 0).encode()
-            yield from ((ENTRY, encode_entry(e.index, e.term, e.command)) for e in self.backup.entries(first, last))
+            for archive in chain([self.backup], map(open_archive, sorted(self.directory.glob(LATER_ENTRIES)))):
+                last = archive.manifest.log_last
+                yield from ((ENTRY, encode_entry(e.index, e.term, e.command)) for e in archive.entries(first, last))
+                first = last + 1
             return
         with WalReader(self.directory) as reader:
             while True:

@@ -53,6 +53,7 @@ def seen(at_s: float, sighting: PollResult) -> Seen:
         leads_to=leads_to,
         unlinked=unlinked,
         compiled_failed=(view.interpreted_because or "").startswith(fallback.FAILED),
+        boot_id=view.boot_id,
     )
 
 

@@ -32,6 +32,7 @@ GUARANTEES: Final = (
         "an acknowledged command survives a power cut",
         "all nodes lose unsynced data at once",
         "power-loss on all nodes",
+        'add a fault with power_cut = true and node = "all"',
     ),
     Guarantee(
         "retry",

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import os
 import statistics
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -25,6 +26,7 @@ from chaos.records import directory, history
 from chaos.records.directory import Run
 from chaos.records.history import HistoryError
 from chaos.results.guarantees import Tested, tested
+from chaos.results.outages import Outage
 from chaos.results.timeline import GATES, Timeline, timeline
 from chaos.results.verdict import Figure, Verdict
 
@@ -34,6 +36,7 @@ AROUND: Final = 2  # context lines before and after each
 LINE_CHARS_MAX: Final = 600
 _OVERLOADED: Final = " (under overload)"  # ends the name of such outages, which have the goals of their fault
 _COUNTED: Final = "violations, "  # begins the name of the metric that counts a checker's violations
+_LOSSES: Final = ("durability", "ledger")  # the checks of lost commands and of money
 # What each checker checks. The keys are the checkers' names in verdict.json, which programs may read.
 TITLES: Final = {
     "witness": "responses match the log",
@@ -60,6 +63,17 @@ TITLES: Final = {
 
 def title(checker: str) -> str:
     return TITLES.get(checker, checker)
+
+
+def by_importance(violations: Iterable[Violation]) -> list[Violation]:
+    """Order violations so that each check's first comes before any second, and losses before the other checks."""
+    counts: Counter[str] = Counter()
+    ranked = []
+    for violation in violations:
+        counts[violation.judge] += 1
+        rank = _LOSSES.index(violation.judge) if violation.judge in _LOSSES else len(_LOSSES)
+        ranked.append((counts[violation.judge], rank, len(ranked), violation))
+    return [violation for *_, violation in sorted(ranked)]
 
 
 @dataclass(frozen=True)
@@ -144,7 +158,7 @@ class RunView:
 
     @property
     def shown_violations(self) -> Sequence[Violation]:
-        return self.violations[:VIOLATIONS_MAX]
+        return by_importance(self.violations)[:VIOLATIONS_MAX]
 
     def excerpt(self, violation: Violation) -> list[tuple[int, str, bool]]:
         """Return the lines of the history file that prove a violation, with the lines around them, each as (line
@@ -242,6 +256,11 @@ class Report:
         )
 
     @property
+    def longest_outage(self) -> Outage | None:
+        outages = (view.verdict.longest_outage for view in self.runs if view.verdict and view.program is None)
+        return max(filter(None, outages), key=lambda outage: outage.seconds, default=None)
+
+    @property
     def builds(self) -> list[str]:
         return sorted({build for one in self.runs if one.timeline for build in one.timeline.builds})
 
@@ -254,7 +273,12 @@ class Report:
         environment.filters["grade"] = grade
         environment.filters["check_title"] = title
         return environment.get_template("report.html").render(
-            runs=self.runs, silences=self.silences, builds=self.builds, caveat=self.caveat, tested=self.tested
+            runs=self.runs,
+            silences=self.silences,
+            longest_outage=self.longest_outage,
+            builds=self.builds,
+            caveat=self.caveat,
+            tested=self.tested,
         )
 
     def table(self) -> str:
@@ -338,7 +362,7 @@ def _show(path: Path, beside: Path) -> RunView:
     made = None
     with suppress(HistoryError):  # a killed run's history ends mid-line
         made = timeline(record for _, record in history.read(kept)) if kept.exists() else None
-    violations = verdict.violations[:VIOLATIONS_MAX] if verdict else ()
+    violations = by_importance(verdict.violations)[:VIOLATIONS_MAX] if verdict else ()
     excerpts = _lines(kept, {line for one in violations for line in _around(one.lines[:LINES_MAX])})
     where = os.path.relpath(path, beside)
     file = path / directory.SCENARIO

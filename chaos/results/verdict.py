@@ -4,8 +4,8 @@
     verdict.write(Path("runs/S05-7"))        # verdict.json
 
 The verdict depends only on the run directory. A run is invalid, neither passed nor failed, if a fault was not verified,
-a required feature was not used, the log is unreadable or the clients made no trade. If no log was collected, only the
-history is checked. The verdict lists the checkers that had no evidence as not run.
+a required feature was not used, the log does not cover the whole run or the clients made no trade. If no log was
+collected, the history is still checked. The verdict lists the checkers that had no evidence as not run.
 """
 
 from __future__ import annotations
@@ -142,6 +142,12 @@ def judge(directory: Path) -> Verdict:
         try:
             _replay(evidence, following)
             validity.evidence.add("log")
+            if validity.needs_log and 0 < validity.first_index < evidence.first_replayed:
+                valid = False
+                notes.append(
+                    f"the run began at log entry {validity.first_index:,}, but the collected logs begin only at "
+                    f"{evidence.first_replayed:,}"
+                )
         except (LogError, CodecError) as error:
             valid = False
             notes.append(f"the log cannot be replayed: {error}")
@@ -149,6 +155,7 @@ def judge(directory: Path) -> Verdict:
         except AssertionError as error:  # raised by the exchange; a correct leader never writes such an entry
             witness.report(f"the log holds an entry that cannot be applied: {error}")
     else:
+        valid = valid and not validity.needs_log
         notes.append("no Raft log was collected, so only the clients' responses and the nodes' status were checked")
     _dispatch(following, "finish")
     if missing := features.missing():
@@ -222,6 +229,8 @@ class _Validity:
         self.nodes: set[str] = set()  # those that answered
         self.traded = False
         self.is_attached = False
+        self.needs_log = False
+        self.first_index = 0  # of the first recorded command
         self.unchecked: list[str] = []
         self._first_error = ""
 
@@ -235,6 +244,7 @@ class _Validity:
             self.nodes.add(record.node)
         elif isinstance(record, Setup):
             self.is_attached = record.is_attached
+            self.needs_log = record.needs_log
         elif isinstance(record, Unchecked):
             self.unchecked.append(record.why)
         elif isinstance(record, Held):
@@ -242,6 +252,7 @@ class _Validity:
         elif isinstance(record, Done):
             self.traded |= isinstance(record.result, dict) and bool(record.result.get("trades"))
             self._first_error = self._first_error or record.error
+            self.first_index = self.first_index or record.log_index
         if not isinstance(record, Fault):
             return
         self.faults.add(record.name)

@@ -48,6 +48,8 @@ def load(path: Path, *, has_program: bool) -> Scenario:
 
 def _scenario(path: Path, text: str, tables: Mapping[str, Any], has_program: bool) -> Scenario:
     for key in tables:
+        if key in ("max_recovery", "pause_ms"):
+            raise Wrong(f"{key} is for a running cluster; use `qaexchange chaos attach`", key)
         if key not in _TOP_KEYS:
             raise Wrong(f"unknown key {key!r}; use nodes, max_outage or [raft], and {_EXAMPLE}", key)
     count = tables.get("nodes", 3)

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import random
 import ssl
+from collections import deque
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
@@ -49,6 +50,7 @@ SETUP_TIMEOUT_S: Final = 60.0  # a node hashes one password at a time, and each 
 FUNDS: Final = Decimal(1_000_000_000)
 SHARED_FUNDS: Final = Decimal(1_000)  # small, so that some withdrawals are rejected
 INSTRUMENTS: Final = 3
+LATENCIES_KEPT: Final = 10_000
 PAGE_SIZE: Final = 200
 _WAYS: Final[tuple[DriverKind, ...]] = ("our socket", "plain http", "plain socket", "our rest", "diff socket")
 _SAVING: Final[tuple[DriverKind, ...]] = ("plain http", "our rest", "plain http")
@@ -163,6 +165,7 @@ class Workload:
         self._done: dict[TrioClient, int] = {}  # user → log index of their latest command
         self._progress = trio.Event()
         self.acknowledged = 0  # acknowledged writes
+        self.latencies: deque[tuple[float, float]] = deque(maxlen=LATENCIES_KEPT)  # their starts and seconds
         self._finishing = False
         self._newest_s = -1.0  # start time of the latest acknowledged write
 
@@ -228,13 +231,17 @@ class Workload:
             for driver in login.plain:
                 driver.use_token(token)
 
-    async def cancel_orders(self) -> None:
-        """Cancel the test clients' live orders, so that other traders cannot fill them."""
+    async def cancel_orders(self) -> bool:
+        """Cancel the test clients' live orders, so that other traders cannot fill them. Return True on success."""
+        is_done = True
         for account_id, user in self._accounts.items():
             if account_id == self._shared_account:
                 continue  # it has no orders, and the linearizability search leaves out any account that trades
             arguments = {"account_id": account_id}
-            await self._ask(f"owner of {account_id}", ClientRest(user), "cancel_all", arguments, Intent("cancel_all"))
+            owner = f"owner of {account_id}"
+            told = await self._ask(owner, ClientRest(user), "cancel_all", arguments, Intent("cancel_all"))
+            is_done &= told["outcome"] == "ok"
+        return is_done
 
     async def collect(self) -> None:
         """Record the traders' final accounts, positions, orders and trades. Call this once the cluster is idle."""
@@ -455,6 +462,7 @@ class Workload:
         count = 0 if action.startswith("read") else acknowledged(done)
         if count:
             self.acknowledged += count
+            self.latencies.append((began_s, done.at_s - began_s))
             self._newest_s = max(self._newest_s, began_s)
             self._progress.set()
             self._progress = trio.Event()

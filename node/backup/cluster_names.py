@@ -1,4 +1,4 @@
-"""Random names for restored clusters, and for those that the Helm chart creates."""
+"""Random names for new and restored clusters."""
 
 from __future__ import annotations
 

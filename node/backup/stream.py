@@ -28,6 +28,7 @@ from storage.snapshot_store import DamagedSnapshot, Reader, Snapshot
 
 PIECE_BYTES: Final = 128 * 1024  # approximate size of one chunk of log entries
 SECONDS_MAX: Final = 3_600.0  # time limit of a backup, because it pins the log on disk
+LOG_STREAMS_MAX: Final = 4  # at once; further ones wait
 _TRIES: Final = 3  # attempts to open the snapshots before newer ones replace them
 
 
@@ -81,6 +82,7 @@ class Backups:
         self._now_ns = now_ns
         self._parts = parts
         self._turn = trio.Lock()
+        self._log_streams = trio.Semaphore(LOG_STREAMS_MAX)
         self.newest_ns: int | None = None  # start time of the newest completely streamed backup
 
     @property
@@ -101,6 +103,31 @@ class Backups:
                 async with aclosing(self._stream(stack, record)) as chunks:
                     yield chunks
 
+    @asynccontextmanager
+    async def open_log(self, first: int) -> AsyncIterator[AsyncIterator[bytes]]:
+        """Yield an iterator over an archive of the applied entries from index `first` on. It counts as no backup.
+
+        If the log no longer has that entry, or `first` is 0, the archive has the snapshots and the entries after them.
+        """
+        async with self._log_streams:
+            with ExitStack() as stack:
+                async with aclosing(self._stream_log(stack, first)) as chunks:
+                    yield chunks
+
+    async def _stream_log(self, stack: ExitStack, first: int) -> AsyncGenerator[bytes]:
+        deadline = trio.current_time() + SECONDS_MAX
+        packer = Packer()
+        held = stack.enter_context(self._replica.hold_log())
+        opened = []
+        if first <= held.base.index:
+            opened = await trio.to_thread.run_sync(self._open_snapshots, stack, held)
+            first = _first_entry(opened)
+        async with aclosing(self._pack_log(packer, held, opened, first, deadline)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+        manifest = self._manifest(packer, held, [snapshot for snapshot, _ in opened], first)
+        yield packer.finish(msgspec.structs.replace(manifest, parts=[]))
+
     async def _stream(self, stack: ExitStack, record: bool) -> AsyncGenerator[bytes]:
         deadline, began_ns = trio.current_time() + SECONDS_MAX, self._now_ns()
         packer = Packer()
@@ -109,20 +136,10 @@ class Backups:
         parts = [(part.name, await trio.to_thread.run_sync(part.open, stack)) for part in self._parts]
         held = stack.enter_context(self._replica.hold_log())
         opened = await trio.to_thread.run_sync(self._open_snapshots, stack, held)
-        head = FormatFile(FORMAT, self._identity.version)
-        yield packer.file(FORMAT_FILE, msgspec.json.encode(head))
-        for snapshot, reader in opened:
-            yield packer.begin(f"{SNAPSHOTS}{snapshot.path.name}", snapshot.size)
-            for offset in range(0, snapshot.size, CHUNK_BYTES):
-                _check_time(deadline)
-                yield await trio.to_thread.run_sync(_piece, packer, reader, snapshot, offset)
-        first = (opened[-1][0].header.index if opened else 0) + 1
-        due = first
-        while entries := held.entries(due, PIECE_BYTES):
-            _check_time(deadline)
-            due = entries[-1][1] + 1
-            piece = [LogEntryRecord(index, term, command) for command, index, term in entries]
-            yield await trio.to_thread.run_sync(packer.entries, piece)
+        first = _first_entry(opened)
+        async with aclosing(self._pack_log(packer, held, opened, first, deadline)) as chunks:
+            async for chunk in chunks:
+                yield chunk
         for part_name, files in parts:
             for name, path in files:
                 size = (await trio.Path(path).stat()).st_size
@@ -134,6 +151,24 @@ class Backups:
         yield packer.finish(self._manifest(packer, held, [snapshot for snapshot, _ in opened], first))
         if record:
             self.newest_ns = began_ns  # reached only after the consumer has taken the last chunk
+
+    async def _pack_log(
+        self, packer: Packer, held: PinnedLog, opened: list[tuple[Snapshot, Reader]], first: int, deadline: float
+    ) -> AsyncGenerator[bytes]:
+        """Yield the beginning of an archive: its format, the snapshots, and the entries from index `first` on."""
+        head = FormatFile(FORMAT, self._identity.version)
+        yield packer.file(FORMAT_FILE, msgspec.json.encode(head))
+        for snapshot, reader in opened:
+            yield packer.begin(f"{SNAPSHOTS}{snapshot.path.name}", snapshot.size)
+            for offset in range(0, snapshot.size, CHUNK_BYTES):
+                _check_time(deadline)
+                yield await trio.to_thread.run_sync(_piece, packer, reader, snapshot, offset)
+        due = first
+        while entries := held.entries(due, PIECE_BYTES):
+            _check_time(deadline)
+            due = entries[-1][1] + 1
+            piece = [LogEntryRecord(index, term, command) for command, index, term in entries]
+            yield await trio.to_thread.run_sync(packer.entries, piece)
 
     def _manifest(self, packer: Packer, held: PinnedLog, snapshots: list[Snapshot], first: int) -> Manifest:
         end = held.end
@@ -179,6 +214,11 @@ class Backups:
             f"cannot make a backup: the log begins after entry {held.base.index}, and no valid snapshot covers that "
             f"entry: {problem}"
         )
+
+
+def _first_entry(opened: list[tuple[Snapshot, Reader]]) -> int:
+    """Return the index that follows the oldest snapshot."""
+    return (opened[-1][0].header.index if opened else 0) + 1
 
 
 def _piece(packer: Packer, reader: Reader, snapshot: Snapshot, offset: int) -> bytes:

@@ -16,7 +16,7 @@ from rich.console import Console
 
 from chaos import campaign
 from chaos.attach import commands
-from chaos.attach.commands import Commands
+from chaos.attach.commands import Commands, save_heal_script
 from chaos.attach.effects import LOOKS_MIN, Effect
 from chaos.attach.faults import Injector
 from chaos.attach.file import CommandFault, load
@@ -48,6 +48,7 @@ PAIR = "[[faults]]\nrun = 'true'\nheal = 'true'\n"
         (PAIR + "node = ['n1']", "line 4: node = "),
         (PAIR + "seconds = nan", "line 4: seconds = nan"),
         (PAIR + "timeout = true", "line 4: timeout = True"),
+        (PAIR + "power_cut = 1", "line 4: power_cut = 1: use true or false"),
         (PAIR + "name = 3", "line 4: name = 3"),
         (PAIR + "max_outage = 3", "line 4: max_outage is not a key of a fault"),
         (PAIR + "overlap = true", "line 4: unknown key 'overlap'"),
@@ -61,11 +62,11 @@ def test_a_mistake_is_reported_with_its_line(tmp_path, text, message):
         load(tmp_path / "faults.toml", NAMES)
 
 
-@pytest.mark.parametrize("name", ["ssh", "kubectl", "kubectl-partition"])
+@pytest.mark.parametrize("name", ["ssh", "kubectl", "kubectl-partition", "power-cut", "slow-link"])
 def test_a_shipped_file_is_valid_and_only_for_attach(name):
     path = ROOT / f"examples/chaos/attach/{name}.toml"
     file = load(path, NAMES)
-    assert file.max_outage
+    assert file.max_outage or name == "power-cut"  # a boot takes minutes
     for fault in file.faults:
         subprocess.run(["sh", "-n", "-c", f"{fault.run}\n{fault.heal}"], check=True)
     with pytest.raises(ConfigError, match="use `qaexchange chaos attach`"):
@@ -81,11 +82,19 @@ def test_nothing_is_done_without_the_name_of_the_cluster(tmp_path, monkeypatch, 
     assert message in capsys.readouterr().err
 
 
+def test_closed_registration_needs_the_name_also_without_a_file(tmp_path, monkeypatch, capsys):
+    config = LocalCluster.temporary(tmp_path / "cluster", api={"open_registration": False}).config
+    monkeypatch.setattr(campaign, "attach", lambda *_: pytest.fail("the run began"))
+    assert main(["chaos", "attach", "--config", str(config.path)]) == 2
+    said = capsys.readouterr().err
+    assert "leaves behind" in said and "add --confirm" in said
+
+
 def test_the_advice_names_no_fault_of_chaos_run():
     rows = rows_of([dict.fromkeys((one.key for one in GUARANTEES), 0)], is_attached=True)
     for row in rows:
         assert not [name for name in FAULTS if "-" in name and name in row.text]
-    assert [row.guarantee.key for row in rows if "cannot observe" in row.text] == ["power-cut", "hung-leader"]
+    assert [row.guarantee.key for row in rows if "cannot observe" in row.text] == ["hung-leader"]
 
 
 def prepared(tmp_path, run, heal, timeout=30, node="n1"):
@@ -100,10 +109,11 @@ async def test_a_name_stays_data_in_both_commands_and_the_saved_script(tmp_path,
     show = 'printf "%s\\n" "$CHAOS_NODE" >> names'
     made = prepared(tmp_path, show, show, node=name)
     assert await made.run() == ""
-    await trio.run_process(["sh", made.script], cwd="/")
+    save_heal_script(tmp_path / "heal.sh", CommandFault("test", f"{show}\ntouch wrong", show), [{"CHAOS_NODE": name}])
+    await trio.run_process(["sh", tmp_path / "heal.sh"], cwd="/")
     assert await made.heal() == ""
     assert (tmp_path / "names").read_text().splitlines() == [name] * 3
-    assert not (tmp_path / "wrong").exists() and not made.script.exists()
+    assert not (tmp_path / "wrong").exists()
 
 
 async def test_a_command_that_hangs_is_killed_with_its_children(tmp_path, monkeypatch):
@@ -122,7 +132,6 @@ async def test_a_heal_is_tried_three_times_even_if_cancelled(tmp_path, monkeypat
         scope.cancel()
         result = await made.heal()
     assert result == problem
-    assert made.script.exists() == bool(problem)
 
 
 @pytest.mark.parametrize("broken", ["nft", "systemctl"])
@@ -294,7 +303,20 @@ class TestOnACluster:
             return
         assert (tmp_path / "healed").exists()
         assert process.returncode == 2 and "interrupted; no fault is active" in said, said
-        assert (tmp_path / "run" / directory.PAGE).exists()
+        assert "the test clients' orders were cancelled" in said
+        assert (tmp_path / "run" / directory.PAGE).exists() and not (tmp_path / "run/heal.sh").exists()
+
+    def test_a_heal_that_does_nothing_is_not_believed(self, cluster, tmp_path):
+        process = start(cluster, tmp_path, PAUSE, "touch tried", "node = 'n3'\nseconds = 6")
+        try:
+            wait_for(tmp_path / "tried")
+            process.send_signal(signal.SIGINT)
+            said, _ = process.communicate()
+        finally:
+            os.kill(cluster.pid("n3"), signal.SIGCONT)
+        assert "on n3 may still be active" in said and "sh run/heal.sh" in said, said
+        assert "no fault is active" not in said and ": healed" not in said
+        assert (tmp_path / "run/heal.sh").exists()
 
     def test_a_failed_heal_comes_first(self, cluster, tmp_path):
         process = start(cluster, tmp_path, "true", "cat repaired", "seconds = 0.1")

@@ -38,7 +38,7 @@ def test_a_correct_cluster_passes(tmp_path):
     assert verdict.not_run == ["fix", "crowds", "greedy"]
     assert verdict.outage.longest is not None
     assert verdict.tested["commit"] and verdict.tested["catch-up"]
-    assert (verdict.tested["power-cut"], verdict.tested["hung-leader"]) == (None, None)
+    assert (verdict.tested["power-cut"], verdict.tested["hung-leader"]) == (0, None)
 
 
 def test_the_partition_finds_an_acknowledgement_before_the_commit(tmp_path):

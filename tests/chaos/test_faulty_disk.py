@@ -15,11 +15,14 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+import trio
 
 from chaos.disk import mount
 from chaos.disk.mount import DiskError, MountedDisk
 from chaos.disk.unsynced import PAGE
+from consensus.log.flusher import Flusher
 from storage.kernel_sync import open_kernel_sync
+from storage.wal import Wal
 
 pytestmark = [
     pytest.mark.integration,
@@ -182,6 +185,25 @@ def test_a_sync_through_aio_is_slow_durable_or_failed_like_any_other(disk):
     disk.lose_power()
     disk.mount()
     assert (disk.mountpoint / "old").read_bytes() == b"new"
+
+
+async def test_a_sync_that_hangs_in_aio_blocks_no_task_and_makes_nothing_durable(disk, monkeypatch):
+    wal = Wal(disk.mountpoint, lambda *_: None, lambda _: (), segment_bytes=65_536)
+    try:
+        position = wal.append(1, b"record")
+        syncs = Flusher(wal.begin_sync, wal.finish_sync, lambda: None)
+        reported = trio.Event()
+        syncs.on_report = reported.set
+        monkeypatch.setattr(os, "fdatasync", lambda _: pytest.fail("a thread has synced"))
+        disk.change(sync_s=3.0)
+        syncs.kick(patient=True)
+        await trio.sleep(0.1)
+        assert wal.durable_position < position
+        await reported.wait()
+        assert wal.durable_position == position
+        assert await syncs.stop()
+    finally:
+        wal.abandon()
 
 
 def test_full_disk_rejects_growth_but_allows_overwrites(disk: MountedDisk) -> None:

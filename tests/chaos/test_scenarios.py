@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from chaos.attach.backups import fetch_logs
 from chaos.attach.run import run_on_cluster
 from chaos.lab.capabilities import detect
 from chaos.lab.harness import trading_terms
@@ -118,6 +117,7 @@ async def test_attach_checks_a_running_cluster(tmp_path: Path) -> None:
 @pytest.mark.timeout(400)
 async def test_attach_checks_a_cluster_on_other_machines_through_a_kill(tmp_path: Path) -> None:
     settings = {"accounts": {"self_service_funding": False}, "api": {"open_registration": False}}
+    settings["raft"] = {"snapshot_entries": 100}  # the last snapshots are then newer than the run's start
     async with LocalCluster.temporary(tmp_path / "cluster", loopback_nodes(3, fix=True), **settings) as cluster:
         await cluster.wait_until_ready(60)
         async with TrioClient([node.api_url for node in cluster.config.nodes], timeout_s=60) as admin:
@@ -138,8 +138,9 @@ async def test_attach_checks_a_cluster_on_other_machines_through_a_kill(tmp_path
     verdict = judge(tmp_path / "run")
     assert verdict.passed, (verdict.notes, verdict.violations)
     assert verdict.not_run == ["crowds", "greedy"]
-    reasons = fetch_logs(elsewhere, token, 1, tmp_path / "stopped")
-    assert [why.partition(" from")[0] for why in reasons] == [f"cannot read the log of n{n}" for n in (1, 2, 3)]
+    shutil.rmtree(tmp_path / "run/log")
+    verdict = judge(tmp_path / "run")
+    assert (verdict.valid, verdict.violations) == (False, [])
 
 
 @pytest.mark.timeout(300)

@@ -54,7 +54,8 @@ def test_a_generated_client_reads_typed_responses_and_runs_a_day(tmp_path: Path)
     asked = (programs / "openapi-python-client", "generate", *given)
     made = subprocess.run(asked, env=ENVIRON, capture_output=True, text=True, check=True)
     left_out = [line for line in made.stderr.splitlines() if line.startswith(("WARNING parsing", "Unable to"))]
-    assert left_out == ["WARNING parsing POST /admin/cluster/backup within cluster."]  # returns a tar stream
+    tar_streams = ("backup", "log")
+    assert sorted(left_out) == [f"WARNING parsing POST /admin/cluster/{name} within cluster." for name in tar_streams]
     account = next(iter(exchange(3, 50)[0].accounts.values()))
     body = render.account_body(account)
     (tmp_path / "answer.json").write_bytes(encoding.encode({"success": True, "data": body, "error": None}))

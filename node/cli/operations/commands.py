@@ -50,8 +50,9 @@ def init(
         ),
     ] = None,
     name: Annotated[
-        str, typer.Option("--id", metavar="NAME", help="With --hosts: the id of the new cluster.")
-    ] = "exchange",
+        str | None,
+        typer.Option("--id", metavar="NAME", help="With --hosts: the id of the new cluster; default: a random one."),
+    ] = None,
     public: Annotated[
         str,
         typer.Option(

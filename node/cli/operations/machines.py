@@ -9,6 +9,7 @@ from pathlib import Path
 
 import typer
 
+from node.backup import cluster_names
 from node.cli.cluster import fetch_overview
 from node.host.config.loader import AUTHORITY, ClusterConfig, NodeConfig, config_of, find_config, load_config
 from node.host.errors import ConfigError, OperatorError, SecretsError
@@ -27,7 +28,7 @@ class CannotJoin(OperatorError):
     """A problem on this machine would prevent the node from running; nothing was changed."""
 
 
-def create_cluster(path: Path | None, hosts: str, cluster: str, public: str = "") -> None:
+def create_cluster(path: Path | None, hosts: str, cluster: str | None, public: str = "") -> None:
     """Write a new cluster's configuration and secrets, and an installation archive for each machine. Raises ConfigError
     or SecretsError.
     """
@@ -37,6 +38,8 @@ def create_cluster(path: Path | None, hosts: str, cluster: str, public: str = ""
             f"{target}: already exists; nothing was changed. Create a new cluster in an empty directory, or add a "
             "machine with `qaexchange node bundle NAME --host HOST`"
         )
+    if cluster is None:  # a confirmation for a test cluster must not fit a live one
+        cluster = cluster_names.first_id("exchange")
     text = machines.new_file(cluster, machines.read(hosts), public.replace(",", " ").split())
     config = config_of(target, text)
     config.check_beginning()

@@ -19,6 +19,7 @@ from node.backup.point_in_time import shown
 from node.backup.stores import S3, Store, StoredBackup, backups_in, fetch, fingerprint, open_store
 from node.cli.durations import duration_seconds
 from node.host.config.loader import ClusterConfig, config_of, find_config, load_config
+from node.host.config.schema import NO_BACKUPS
 from node.host.config.writer import with_table
 from node.host.errors import OperatorError, SecretsError
 from node.host.runtime.text_files import text_of
@@ -57,7 +58,8 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
     if changes:
         values = ", ".join(f"config.backup.{key}: {_chart_value(key, value)}" for key, value in changes.items())
         replaced_config.refuse_temporary_edit(f"set {values} in values.yaml; see docs/kubernetes.md#by-schedule")
-        if "://" not in changes.get("to", "://") and changes["to"] and found.absolute().parent != Path.cwd():
+        is_directory = changes.get("to", "") not in ("", NO_BACKUPS) and "://" not in changes["to"]
+        if is_directory and found.absolute().parent != Path.cwd():
             changes["to"] = str(Path(changes["to"]).absolute())  # nodes resolve it relative to the file
         before = load_config(found)
         text = with_table(text_of(found.read_bytes()), "backup", changes)
@@ -82,7 +84,7 @@ def schedule(path: Path | None, changes: dict[str, Any], *, as_json: bool) -> No
 
 def _chart_value(key: str, value: object) -> str:
     if key == "to" and not str(value).startswith(S3):
-        return f'"{S3}BUCKET/PREFIX"' if value else "none"
+        return f'"{S3}BUCKET/PREFIX"' if value not in ("", NO_BACKUPS) else NO_BACKUPS
     return msgspec.json.encode(value).decode()
 
 

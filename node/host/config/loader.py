@@ -28,6 +28,7 @@ from node.host.config.messages import explain, without
 from node.host.config.schema import (
     AUTHORITY,
     LOG_LEVELS,
+    NO_BACKUPS,
     NODE_NAME,
     SECRETS_DIR,
     TIME_OF_DAY,
@@ -128,6 +129,7 @@ class ClusterConfig:
     mail: MailSettings = NO_MAIL
     classroom: bool = False  # started by `up --classroom`
     has_demo_seed: bool = False  # the file sets `demo.seed`
+    declines_backups: bool = False  # the file has `[backup] to = "none"`, and `backup.to` is empty
     form_without: tuple[str, ...] = ()  # the nodes named by `serve --form-without`
     products: ProductsConfig = NO_PRODUCTS
 
@@ -311,6 +313,7 @@ def _check(
     if classroom:  # students reach only the proxy of `up`, so every node must serve every request
         api = msgspec.structs.replace(api, forward_to_leader=True, trusted_proxies=())
         accounts = msgspec.structs.replace(accounts, self_service_funding=False)
+    declines_backups = file.backup.to == NO_BACKUPS
     config = ClusterConfig(
         path=path,
         id=file.cluster.id,
@@ -332,7 +335,8 @@ def _check(
         jwt_keys_path=Path(keys).absolute() if keys else where / SECRETS_DIR / "jwt.json",
         log_format=file.log.format,
         disk=file.disk,
-        backup=file.backup,
+        backup=msgspec.structs.replace(file.backup, to="") if declines_backups else file.backup,
+        declines_backups=declines_backups,
         tracing=file.tracing,
         mail=file.mail,
     )

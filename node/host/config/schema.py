@@ -175,6 +175,9 @@ class DiskConfig(Section, frozen=True):
     full_megabytes: Annotated[int, msgspec.Meta(ge=0, le=2**30)] = 256  # reject orders below this
 
 
+NO_BACKUPS: Final = "none"  # as `[backup] to`: the operator has chosen to have none
+
+
 class BackupConfig(Section, frozen=True):
     """The `[backup]` table: the destination, schedule and retention of backups (`node.backup.scheduler`).
 

@@ -113,6 +113,9 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     processed_index: int = 0  # like `applied_index`, but it counts entries without commands
     durable_index: int = 0  # the last log entry on its disk
     caught_up: bool = True  # it has applied the committed log since its start
+    settings: dict[str, str] = {}  # a checksum of each setting that must be the same on all nodes
+    raft: dict[str, int] = {}  # its `[raft]` settings, since 0.21.0
+    boot_id: str = ""  # changes whenever its machine starts, since 0.21.0
 
 
 class _Response(msgspec.Struct, frozen=True):

@@ -12,7 +12,7 @@ from node.host.status.cluster_status import NodeView, Overview, config_warnings,
 from node.host.status.distances import slowdowns
 from node.host.status.node_problems import problems_of
 from node.ops.doctor.findings import Area, Finding
-from node.ops.install import systemd_unit
+from node.ops.install import replaced_config, systemd_unit
 
 # `doctor` checks these itself too. With the same area, both findings merge into one.
 _AREAS: Final[dict[str, Area]] = {"api_certificate": "secrets", "fix_closed": "ports", "ctp_closed": "ports"}
@@ -60,6 +60,7 @@ def examine(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
     yield from (Finding("cluster", fault, (name,)) for name, fault in overview.member_faults.items())
     yield from (Finding("cluster", warning, wrong=False) for warning in slowdowns(overview))
     yield from _missing_blocklists(overview)
+    yield from _missing_backups(config, overview)
     yield from (Finding("configuration", text, wrong=False) for text in config_warnings(overview))
     if rules := newer_rules(overview):
         yield Finding("cluster", rules)
@@ -88,6 +89,18 @@ def _missing_blocklists(overview: Overview) -> Iterator[Finding]:
                 f"{blocklist.FILE} from the data directory of {fullest.node}, and restart"
             )
             yield Finding("cluster", text, (view.node,), wrong=False)
+
+
+def _missing_backups(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
+    """Warn of a deployed cluster in which no node makes backups, unless its operator has chosen that."""
+    has_chosen = config.declines_backups or replaced_config.is_replaced_at_start()  # the chart demands a choice
+    is_deployed = not config.is_local or config.tls.clients == "tls"
+    if is_deployed and not has_chosen and all(view.backups is None for view in overview.views):
+        text = (
+            "no node makes backups; schedule them with `qaexchange backup schedule --to DIR`, and send the change to "
+            "the nodes. If you want none, use `--to none`"
+        )
+        yield Finding("configuration", text, wrong=False)
 
 
 def _log_of(config: ClusterConfig, name: str) -> str:

@@ -10,13 +10,13 @@ from typing import Any, Final
 from node.backup import cluster_names
 from node.backup.stores import S3
 from node.host.config.loader import ClusterConfig, check_config, config_of
+from node.host.config.schema import NO_BACKUPS
 from node.host.config.writer import to_toml
 from node.host.errors import ConfigError
 from node.ops.install import hosts
 from node.ops.kubernetes.release import Release
 
 FIXED_TABLES: Final = ("cluster", "nodes")
-NO_BACKUPS: Final = "none"  # as `config.backup.to`
 _STORE_ADVICE: Final = (
     f'Set it to a bucket, as "{S3}BUCKET/PREFIX", or to {NO_BACKUPS} for an exchange without scheduled backups; see '
     "docs/kubernetes.md#by-schedule"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from msgspec.structs import asdict
+
 from api.context import (
     ApiContext,
     BackupSources,
@@ -19,7 +21,7 @@ from node.history.change_feed import ChangeFeed
 from node.history.repair_source import RepairSource
 from node.host import cores, mail
 from node.host.config.loader import ClusterConfig
-from node.host.runtime import entropy
+from node.host.runtime import boot, entropy
 from node.host.runtime.clock import Clock, CorrectedClock
 from node.server import api_worker
 from node.server.parts.assembly import Parts
@@ -61,6 +63,7 @@ def build_context(config: ClusterConfig, name: str, clock: Clock, parts: Parts) 
         backups=BackupSources(streams=parts.backups.streams, scheduled=parts.backups.status),
         policy=Policy(
             funding=config.accounts,
+            raft=asdict(config.raft),
             demo=config.accounts.self_service_funding and config.demo.traders > 0,
             margins_cover_a_day=config.market.margins_cover_a_day,
             configured_terms=parts.settings.edits.configured_terms,
@@ -90,6 +93,7 @@ def build_context(config: ClusterConfig, name: str, clock: Clock, parts: Parts) 
             is_settlement_automatic=market.settlement.is_automatic,
         ),
         process=Process(
+            boot_id=boot.boot_id(),
             supervisor=parts.supervisor,
             mailer=mail.create_sender(config),
             workers=workers,

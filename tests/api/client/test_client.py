@@ -45,6 +45,7 @@ NOT_OF_THE_CLIENT = {
     "/docs/socket.md",
     "/docs/swagger-ui.css",
     "/admin/cluster/backup",
+    "/admin/cluster/log",
     "/admin/recordings/read",
     "/admin/recordings/write",
     "/admin/history/rows",

@@ -253,3 +253,26 @@ async def test_an_extra_part_is_streamed_and_released(cluster: Exchange, tmp_pat
     assert found == {f"some/{name}": data for name, data in contents.items()}
     assert archive.manifest.parts == ["history"]
     assert (tables / "closed").exists()
+
+
+async def test_the_log_can_be_read_from_any_entry_and_counts_as_no_backup(cluster: Exchange, tmp_path: Path) -> None:
+    leader = await cluster.leader()
+    admin, _ = await leader.add_trader("root", role=Role.ADMIN)
+    async with client(leader, admin) as http:
+        assert (await http.post(SNAPSHOT)).status_code == 200
+        await leader.add_trader("alice", cash=1_000)
+
+        async def manifest_from(first):
+            reply = await http.post("/admin/cluster/log", params={"first": first})
+            (tmp_path / "log.tar").write_bytes(reply.content)
+            return open_archive(tmp_path / "log.tar").manifest
+
+        whole = await manifest_from(0)
+        assert (whole.log_first, whole.parts) == (whole.snapshots[-1].index + 1, [])
+        tail = await manifest_from(whole.log_last)
+        assert (tail.log_first, tail.snapshots) == (whole.log_last, [])
+        beyond = await manifest_from(10**9)
+        assert beyond.log_first > beyond.log_last
+        assert (await http.post("/admin/cluster/log", params={"first": -1})).status_code == 400
+    assert leader.context.backups.streams.newest_ns is None
+    assert held(leader) == []

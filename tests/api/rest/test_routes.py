@@ -139,6 +139,7 @@ POST /admin/cluster/transfer
 POST /admin/cluster/members
 POST /admin/cluster/snapshot
 POST /admin/cluster/backup
+POST /admin/cluster/log
 GET  /admin/log/{}
 GET  /openapi.json
 GET  /asyncapi.json

@@ -24,7 +24,7 @@ from chaos.checkers.replicas import Replicas
 from chaos.checkers.search import Search
 from chaos.checkers.streams import Streams
 from chaos.records import watch
-from chaos.records.evidence import LOG, Evidence, Step
+from chaos.records.evidence import HISTORY, LOG, Evidence, Step
 from chaos.records.history import Held, Seen, Setup
 from chaos.results.verdict import VERDICT, Figure, judge
 from chaos.workload import Size
@@ -76,6 +76,22 @@ def test_run_is_checked_from_a_snapshot_if_the_log_starts_late(run: Path, tmp_pa
     steps: list[int] = []
     violations_of(Book(), late, lambda step: (steps.append(step.entry.index), step)[1])
     assert steps[0] == 101
+
+
+@pytest.mark.parametrize("has_late_log", [False, True])
+def test_run_without_the_log_of_its_whole_duration_is_invalid(run: Path, tmp_path: Path, has_late_log: bool) -> None:
+    whole, cut = tmp_path / "whole", tmp_path / "cut"
+    whole.mkdir()
+    cut.mkdir()
+    setup = {"kind": "setup", "at_s": 0, "nodes": {}, "needs_log": True}
+    corrupted(run, whole, lambda lines: lines.insert(0, setup))
+    if has_late_log:
+        begun_late(whole, cut, 100)
+    else:
+        (cut / HISTORY).symlink_to(whole / HISTORY)
+    verdict = judge(cut)
+    assert (verdict.valid, verdict.passed) == (False, False)
+    assert ("logs begin only at 101" if has_late_log else "no Raft log was collected") in " ".join(verdict.notes)
 
 
 def test_log_with_a_gap_makes_the_run_invalid(run: Path, tmp_path: Path) -> None:

@@ -27,6 +27,7 @@ from node.ops.doctor.diagnose import examine as examine_all
 from node.ops.doctor.ports import is_ephemeral
 from node.ops.install import systemd_unit
 from node.ops.local.ports import free_ports
+from qaexchange.bodies.admin.cluster import ScheduledBackups
 from tests.node.host.status.test_cluster_status import LEADER, overview, view
 
 ROOT = Path(__file__).parents[4]
@@ -389,3 +390,16 @@ def test_upgrade_names_the_old_nodes_under_an_old_leader(cluster, monkeypatch, c
     monkeypatch.setattr("node.cli.cluster.fetch_overview", lambda _: seen)
     assert main(["upgrade"]) == 1
     assert "n1 runs qaexchange 0.11.0, n2 runs qaexchange 0.11.0" in capsys.readouterr().err
+
+
+def test_a_deployed_cluster_without_backups_is_reported_unless_none_are_wanted(tmp_path, monkeypatch):
+    def is_reported(status):
+        return any("no node makes backups" in finding.text for finding in examine(load_config(), status))
+
+    monkeypatch.chdir(tmp_path)
+    assert main(["init", "--hosts", "127.0.0.1,127.0.0.2,127.0.0.3"]) == 0
+    assert is_reported(overview(LEADER, "down", "down"))
+    assert not is_reported(overview(replace(LEADER, backups=ScheduledBackups()), "down", "down"))
+    assert main(["backup", "schedule", "--to", "none"]) == 0
+    assert not is_reported(overview(LEADER, "down", "down"))
+    assert load_config().backup.to == ""

@@ -244,3 +244,12 @@ def test_an_edit_that_the_next_start_would_undo_is_refused(workdir, monkeypatch,
     assert main(command.split()) == 2
     assert value in capsys.readouterr().err
     assert tree(workdir) == before
+
+
+def test_each_new_deployment_gets_a_name_of_its_own(tmp_path):
+    names = set()
+    for path in (tmp_path / "test/cluster.toml", tmp_path / "live/cluster.toml"):
+        path.parent.mkdir()
+        assert main(["init", "--hosts", "127.0.0.1", "--config", str(path)]) == 0
+        names.add(load_config(path).id)
+    assert len(names) == 2

@@ -214,6 +214,8 @@ class ClusterStatus(msgspec.Struct):
     plays_only_recording: bool = False  # a recording is playing or paused, and the generator is stopped
     processed_index: int = 0  # like `applied_index`, but it also counts entries without commands, such as an election's
     caught_up: bool = True  # this node can commit, or has applied its leader's committed log once since its start
+    raft: dict[str, int] = {}  # the `[raft]` settings with which this node runs
+    boot_id: str = ""  # changes whenever this node's machine starts; empty unless it runs Linux
 
 
 class Election(msgspec.Struct, frozen=True):
