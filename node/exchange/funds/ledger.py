@@ -469,7 +469,7 @@ class Account:
         """Return True if the quota must count rates that the coming settlement can raise. O(positions)."""
         for position in self.positions.values():
             instrument = position.instrument
-            if instrument.may_raise_margin:
+            if instrument.may_raise_margin and not position.empty:
                 return instrument.rules.reserves_margin_steps
         return False
 

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import asdict
 
 from node.exchange import commands, invariants, rejects
 from node.exchange.contracts.schedule import scheduled_event, values_of
@@ -41,7 +42,7 @@ from tests.node.exchange.driver import (
     outcome,
     risk_parameters,
 )
-from tests.node.exchange.model.ledger import LONG, SHORT, Books, Standing
+from tests.node.exchange.model.ledger import LONG, SHORT, Books, Outlook, Standing
 from tests.node.exchange.stream import Stream
 
 pytestmark = pytest.mark.integration
@@ -125,6 +126,24 @@ def standing_of(machine: Machine, account_id: str) -> Standing:
     account = machine.accounts[account_id]
     others = (other for other in account.user.accounts.values() if other is not account and other.entrant is None)
     return Standing(account.entrant is not None, account.liquidating, any(other.debt for other in others))
+
+
+def outlook_of(machine: Machine, instrument_id: str) -> Outlook | None:
+    month = machine.instruments[instrument_id]
+    if month.schedule is None:
+        return None
+    reached, announced = month.schedule.reached, month.schedule.announced
+    return Outlook(
+        plan=month.schedule.plan,
+        ordinary=asdict(month.schedule.ordinary),
+        has_announced_step=announced != reached,
+        announced_rate=announced.margin_rate,
+        announced_scope=announced.margin_scope if announced.margin_scope > reached.margin_scope else 0,
+        locked_days=month.schedule.locked_days,
+        closing_price=month.closing_ticks,
+        lower_limit=month.lower_limit_ticks,
+        upper_limit=month.upper_limit_ticks,
+    )
 
 
 def compare(machine: Machine, books: Books) -> None:
@@ -382,6 +401,7 @@ class WatchedStream(Stream):
             lambda order_id: self.machine.orders[order_id].price_ticks,
             lambda account_id: standing_of(self.machine, account_id),
             lambda: {name: one.margin_scope for name, one in self.machine.instruments.items()},
+            lambda instrument_id: outlook_of(self.machine, instrument_id),
         )
         super().__init__(seed)
 

@@ -32,6 +32,7 @@ from node.exchange.types import (
 from tests.node.exchange.model.prices import Month, derived, limits
 
 LONG, SHORT = 1, -1
+WIDEST_LIMIT = 200_000_000  # 20%
 
 
 class Disagreement(AssertionError):
@@ -130,6 +131,52 @@ class Standing:
     in_contest: bool
     is_liquidating: bool
     owes_elsewhere: bool  # another account of its owner has a debt
+
+
+@dataclass
+class Outlook:
+    """How far an instrument's schedule has come, and where its price stands between the day's limits."""
+
+    plan: commands.SetSchedule
+    ordinary: dict[str, int]  # the terms without the schedule
+    has_announced_step: bool
+    announced_rate: int  # the least margin rate of the steps after the coming settlement
+    announced_scope: int  # the MarginScope that the coming settlement brings, or 0 if it stays
+    locked_days: int  # in a row; negative at the lower limit
+    closing_price: int
+    lower_limit: int
+    upper_limit: int
+
+    def lock(self, terms: commands.Terms) -> tuple[int, int]:
+        """Return the side and the rate of the price limit at which the day would close, or zeros."""
+        if terms.limit_up_rate and self.closing_price == self.upper_limit:
+            return LONG, terms.limit_up_rate
+        if terms.limit_down_rate and self.closing_price == self.lower_limit:
+            return SHORT, terms.limit_down_rate
+        return 0, 0
+
+    def least_rate(self, terms: commands.Terms) -> int:
+        """Return the margin rate that the schedule requires after the coming settlement (RULES.md, schedules)."""
+        side, limit = self.lock(terms)
+        if not side or not self.plan.widenings:
+            return self.announced_rate
+        earlier_days = abs(self.locked_days) if self.locked_days * side > 0 else 0
+        widenings = dict(enumerate(self.plan.widenings))
+        if limit < WIDEST_LIMIT:
+            limit = min(limit + widenings.get(earlier_days, 0), WIDEST_LIMIT)
+        return max(self.announced_rate, min(limit + self.plan.margin_over_limit, 10**9))
+
+    def coming_terms(self, terms: commands.Terms, price: int) -> commands.Terms:
+        """Give each side the stricter of its ordinary and its scheduled margin."""
+        least_rate = self.least_rate(terms)
+        lot_value = Fraction(price * terms.tick_units * terms.volume_multiple, 10**9)
+        margins = {}
+        for side in ("margin_long", "margin_short"):
+            rate, amount = self.ordinary[f"{side}_rate"], self.ordinary[f"{side}_amount"]
+            if least_rate * lot_value > rate * lot_value + amount:
+                rate, amount = least_rate, 0
+            margins |= {f"{side}_rate": rate, f"{side}_amount": amount}
+        return msgspec.structs.replace(terms, **margins)
 
 
 @dataclass
@@ -242,7 +289,7 @@ class InstrumentBook:
 class Books:
     """All accounts and instruments after the events so far. `chosen_price` looks up an order's effective price, and
     `scopes` returns the margin scope that each instrument's schedule has reached. `standing` looks up what the risk
-    monitor and the contests have decided about an account.
+    monitor and the contests have decided about an account, and `outlook` the state of an instrument's schedule.
     """
 
     def __init__(
@@ -250,12 +297,14 @@ class Books:
         chosen_price: Callable[[int], int],
         standing: Callable[[str], Standing],
         scopes: Callable[[], dict[str, int]] = dict,
+        outlook: Callable[[str], Outlook | None] = lambda _: None,
     ) -> None:
         self.critical_ratio = Fraction(95, 100)
         self.liquidation_ratio = Fraction(1)
         self.standing = standing
         self.underfunded = 0  # accounts that the running settlement lists for liquidation
         self.scopes = scopes
+        self.outlook = outlook
         self.accounts: dict[str, AccountBook] = {}
         self.instruments: dict[str, InstrumentBook] = {}
         self.chosen_price = chosen_price
@@ -738,8 +787,28 @@ class Books:
             held = instrument.margin(account, direction, side.today_cost + side.his_cost, side.volume)
             settled = instrument.margin(AccountBook(), direction, instrument.last * side.volume, side.volume)
             margin += max(0, settled - held)
+        if self.level >= 16:
+            margin = max(margin, self.scheduled_margin(account))
         critical_fen = ceil((balance - margin / self.critical_ratio) / 100)
         return min(free // 100, critical_fen - 1) * 100
+
+    def scheduled_margin(self, account: AccountBook) -> int:
+        """Return the margin after the coming settlement, with all opening orders filled at the last prices. Return 0
+        if none of the account's contracts has an announced step or a price at a limit.
+        """
+        lots = Counter({key: side.volume for key, side in account.sides.items()})
+        for order in account.orders.values():
+            lots[order.instrument_id, order.side] += order.left if order.opens else 0
+        settled = AccountBook(unsettled_terms={}, scopes=dict(account.scopes))
+        is_affected = False
+        for (name, direction), volume in (+lots).items():
+            instrument = self.instruments[name]
+            settled.sides[name, direction] = Side(his=volume, his_cost=instrument.last * volume)
+            if outlook := self.outlook(name):
+                is_affected |= outlook.has_announced_step or any(outlook.lock(instrument.terms))
+                settled.unsettled_terms[name] = outlook.coming_terms(instrument.terms, instrument.last)
+                settled.scopes[name] = outlook.announced_scope or account.scopes.get(name, 0)
+        return self.margin_of(settled) if is_affected else 0
 
     def side_figures(self, account_id: str, instrument_id: str, direction: int) -> SideFigures:
         account, instrument = self.accounts[account_id], self.instruments[instrument_id]
