@@ -107,13 +107,12 @@ class WebSocketStream(WSStream):
                 await put(message)
 
     async def app_send(self, message: Any) -> None:
-        if message is None:
+        if message is None or message["type"] == "websocket.close":  # the application reads nothing after either
             self._app_ended = True
             self._delivering.cancel()
             self._answered.set()
-        elif self.closed:  # Hypercorn would raise, but the application may still have messages to read
-            return
-        await super().app_send(message)
+        if message is None or not self.closed:  # Hypercorn would raise, but the application may have messages to read
+            await super().app_send(message)
 
     async def _accept(self, message: Any) -> None:
         await super()._accept(message)
