@@ -1,6 +1,7 @@
 """Earlier releases, extracted from the checkout's git history so that they can run beside this one.
 
-`tests/released/VERSION/COMMIT` names each release's commit. They use the current interpreter and packages.
+`tests/released/VERSION/COMMIT` names each release's commit. They use the current interpreter, and
+most of its packages.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from storage.release import RELEASE
 CHECKOUT: Final = Path(__file__).resolve().parents[2]
 NAMED: Final = CHECKOUT / "tests/released"
 PACKAGES: Final = ("api", "chaos", "consensus", "node", "storage")
+OWN_PACKAGES: Final = ("hypercorn", "sqlglot", "typer")  # the last release does not work with our versions of these
 CONFIG: Final = "cluster.toml"
 PATH: Final = "PYTHONPATH"
 
@@ -63,10 +65,29 @@ def unpack(version: str, into: Path) -> Path:
     for client in ("api/client/src/qaexchange", "api/client/_qaexchange"):  # the second is its place until 0.11.0
         if (program / client).is_dir():
             (program / "qaexchange").symlink_to(client)
+    if version == previous():
+        _install_own_packages(version, program)
     # Compile once here, or every node would do it at its first start.
     folders = [str(program / package) for package in PACKAGES]
     subprocess.run([sys.executable, "-P", "-m", "compileall", "-q", *folders], check=True)  # noqa: S603 (our own interpreter)
     return program
+
+
+def _install_own_packages(version: str, program: Path) -> None:
+    extract(version, ["constraints.txt"], program)
+    options = (
+        "--python",
+        sys.executable,
+        "--no-deps",
+        "--target",
+        program,
+        "--constraint",
+        program / "constraints.txt",
+    )
+    command = (sys.executable, "-m", "uv", "pip", "install", *options, *OWN_PACKAGES)
+    done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 (words of ours)
+    if done.returncode:
+        raise NoRelease(f"cannot install the packages of {version}: {done.stderr.strip()}")
 
 
 def extract(version: str, paths: Sequence[str], into: Path) -> None:
