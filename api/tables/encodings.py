@@ -19,7 +19,7 @@ _CLOSE: Final = 0.95  # a reading with this share of the best one's confidence i
 _ENOUGH_BYTES: Final = 8  # a table needs this many bytes outside ASCII to show its code page
 _SHORT_WORD: Final = re.compile(r"(?<!\w)[\x80-\u07ff]+(?!\w)", re.ASCII)  # a GBK name can be valid UTF-8 too
 # Two misreadings that chardet prefers: MÜLLER in Windows-1252 as Big5, and UTF-8 with one stray byte as Windows-1252.
-_GARBLED: Final = re.compile("[A-Z][^\0-\xff][A-Z]|Ã[\x80-\xbf]")
+_GARBLED: Final = re.compile("[A-Z][^\0-\xff][A-Z](?![^\0-\xff])|Ã[\x80-\xbf]")
 _LABELS: Final = {"gb18030": "GBK", "big5hkscs": "Big5", "utf-8-sig": "UTF-8", "cp1252": "Windows-1252"}
 
 

@@ -89,6 +89,10 @@ def test_utf8_with_a_row_in_another_encoding_is_refused():
         decode(table, 1_000, has_names=True)
 
 
+def test_a_gbk_roster_may_mix_capitals_with_chinese():
+    assert not is_refused(["张伟 MBA班A组", "李娜 MBA班B组", "王小明 MBA班A组"], "gbk")
+
+
 def test_western_names_may_have_several_accents_in_a_row():
     names = ["Þórður Sæþórsson", "Päivi Jääskeläinen", "João Conceição", "Jürgen Größe"]
     assert names_read(names, "cp1252") == names
