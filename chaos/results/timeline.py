@@ -269,10 +269,12 @@ def _slice(made: Timeline, answered: Sequence[float], latencies: Sequence[float]
 
 
 def _is_cut_short(span: FaultSpan, following: FaultSpan | None, answered: Sequence[float]) -> bool:
-    """Return True if a scenario file's next fault began before the cluster had recovered from this one."""
-    if following is None or not span.is_labelled:
+    """Return True if a scenario file's next fault began, or its run ended, before this fault was over."""
+    if not span.is_labelled:
         return False
-    return span.to_s is None or bisect_right(answered, following.from_s) <= bisect_right(answered, span.to_s)
+    if following is None or span.to_s is None:
+        return span.to_s is None
+    return bisect_right(answered, following.from_s) <= bisect_right(answered, span.to_s)
 
 
 def _silences(made: Timeline, answered: Sequence[float], load_end_s: float) -> None:
