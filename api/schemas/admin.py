@@ -58,7 +58,7 @@ class UserFields(Body, frozen=True, kw_only=True):
 
 
 class CreateUser(UserFields, frozen=True, kw_only=True):
-    # Your own password. It is needed for the role Admin, unless you logged in within the last ten minutes.
+    # Your own password. It is needed for a role of staff, unless you logged in within the last ten minutes.
     own_password: str = ""
     code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 
@@ -72,7 +72,7 @@ class OwnPassword(Body, frozen=True, kw_only=True):
 
 class SetRoles(Body, frozen=True, kw_only=True):
     roles: Annotated[list[RoleName], Meta(min_length=1, max_length=6)]  # The new roles. They replace all current ones.
-    # Your own password. It is needed to grant Admin, unless you logged in within the last ten minutes.
+    # Your own password. It is needed to grant a role of staff, unless you logged in within the last ten minutes.
     own_password: str = ""
     code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 

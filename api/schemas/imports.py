@@ -37,7 +37,7 @@ class UserToImport(UserFields, frozen=True, kw_only=True):
 
 class ImportUsers(Body, frozen=True, kw_only=True):
     rows: Annotated[list[UserToImport], _ROWS]  # The users, who are created in this order.
-    # Your own password. It is needed for the role Admin, unless you logged in within the last ten minutes.
+    # Your own password. It is needed for a role of staff, unless you logged in within the last ten minutes.
     own_password: str = ""
     code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 

@@ -19,7 +19,7 @@ from api.render import admin as admin_views
 from api.render.objects import money
 from api.rest.admin.import_batches import count_done, create_users, prepare_rows, prepare_user, submit_rows
 from api.rest.admin.serial import serial
-from api.rest.identity.recent_login import require_recent_login
+from api.rest.identity.recent_login import grants_staff_role, require_recent_login
 from api.rest.route import Access, Call, Result, Route, write
 from api.rest.trading.account import inheritance_warning
 from api.schemas import imports as schemas
@@ -109,8 +109,8 @@ async def import_users(call: Call) -> Result:
     rows may be done all the same, and sending a row again never creates a second user.
     """
     body: schemas.ImportUsers = call.body
-    if any("Admin" in row.roles for row in body.rows):
-        await require_recent_login(call, "creating an administrator", body.own_password, body.code)
+    if any(grants_staff_role(row.roles) for row in body.rows):
+        await require_recent_login(call, "creating a member of staff", body.own_password, body.code)
     registrations = await prepare_rows(body.rows, partial(prepare_user, call, NewNames()))
     outcomes = await create_users(call, registrations)
     results = [outcome for outcome in outcomes[: count_done(outcomes)] if isinstance(outcome, Result)]

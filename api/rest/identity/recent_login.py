@@ -2,14 +2,21 @@
 
 from typing import Final
 
+from api.commands.admin import role_mask
 from api.errors import PERMISSION_DENIED, ApiError, Unauthenticated
 from api.identity.logins import check_password
 from api.rest.route import Call
+from api.schemas.admin import RoleName
 from node.exchange.identity.users import User
 from node.exchange.types import Role
 
 RECENT_LOGIN_S: Final = 10 * 60
 STAFF: Final = int(Role.ADMIN | Role.RISK_MANAGER | Role.SETTLEMENT | Role.ANALYST)  # they see other users' accounts
+
+
+def grants_staff_role(names: list[RoleName], held: int = 0) -> bool:
+    """Return True if a user with the roles `held` would gain a role of staff. Admin includes all the others."""
+    return not held & Role.ADMIN and bool(role_mask(names) & STAFF & ~held)
 
 
 def needs_password(call: Call) -> bool:

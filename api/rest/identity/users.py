@@ -13,13 +13,13 @@ from api.identity.permissions import P, any_of, permissions_of_key
 from api.render import admin as admin_views
 from api.rest.identity import customers
 from api.rest.identity.auth import register_user
-from api.rest.identity.recent_login import STAFF, require_recent_login
+from api.rest.identity.recent_login import STAFF, grants_staff_role, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import ChangePassword, ChangePasswordEndKeys, Command, LiftDelays, SetPassword
 from node.exchange.identity.users import User
-from node.exchange.types import Role, UserStatus
+from node.exchange.types import UserStatus
 
 VIEW: Final = any_of(P.VIEW_USERS)
 CREATE: Final = any_of(P.CREATE_USER)
@@ -77,7 +77,8 @@ async def create(call: Call) -> Result:
     """Create a user with the given roles.
 
     From rules level 15, a Trader needs no password. An API key with the scope `manage` creates only such users, and
-    sets no email address. For the role Admin, send `own_password` unless you logged in within the last ten minutes.
+    sets no email address. For the role Admin, RiskManager, Settlement or Analyst, send `own_password` unless you logged
+    in within the last ten minutes.
     """
     body: schemas.CreateUser = call.body
     is_customer = body.password is None and not body.email and set(body.roles) == {"Trader"}
@@ -88,8 +89,8 @@ async def create(call: Call) -> Result:
         )
     if body.password is None:
         return await customers.create(call, body)
-    if "Admin" in body.roles:
-        await require_recent_login(call, "creating an administrator", body.own_password, body.code)
+    if grants_staff_role(body.roles):
+        await require_recent_login(call, "creating a member of staff", body.own_password, body.code)
     return await register_user(call, body, partial(admin_commands.create_user, call.principal))
 
 
@@ -97,13 +98,13 @@ async def roles(call: Call) -> Result:
     """Replace a user's roles and revoke all their tokens. Their API keys stay, and gain no rights.
 
     From rules level 13, a user who may no longer trade loses their resting opening orders. Stop losses stay.
-    To grant Admin, send `own_password` unless you logged in within the last ten minutes. Taking Admin away suspends the
-    keys that the user has issued to customers.
+    To grant Admin, RiskManager, Settlement or Analyst, send `own_password` unless you logged in within the last ten
+    minutes. Taking Admin away suspends the keys that the user has issued to customers.
     """
     body: schemas.SetRoles = call.body
     user = _named(call)
-    if "Admin" in body.roles and not user.roles & Role.ADMIN:
-        await require_recent_login(call, "granting the role Admin", body.own_password, body.code)
+    if grants_staff_role(body.roles, user.roles):
+        await require_recent_login(call, "granting a role of staff", body.own_password, body.code)
     if not call.context.machine.rules.caps_key_roles:
         _check_no_key_widens(call, user, admin_commands.role_mask(call.body.roles))
     return await call.submit(admin_commands.set_roles(call.principal, user.user_id, call.body))

@@ -67,6 +67,17 @@ async def test_a_failed_login_is_reported_and_can_be_retried(node: Node) -> None
         assert user_id
 
 
+async def test_a_rate_limited_login_closes_the_socket_so_that_the_program_tries_again(tmp_path):
+    async with exchange(tmp_path, address_requests_per_second=0.02) as cluster:
+        node = await cluster.leader()
+        await node.add_trader("alice")
+        async with Client.connect(node, "/td") as client:
+            async with httpx.AsyncClient(base_url=node.url, trust_env=False, timeout=60) as http:
+                await http.get("/api/auth/me")  # uses up the address's limit
+            await refused(client, "alice")
+            assert await client.closed() == 4401
+
+
 @pytest.mark.parametrize("own_key", [False, True])
 @pytest.mark.integration
 async def test_login_without_an_account_explains_how_to_open_one(node: Node, own_key: bool) -> None:

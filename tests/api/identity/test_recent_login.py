@@ -36,7 +36,11 @@ async def send_with_old_login(node, path, body):
     [
         ("/admin/users", NEW_ADMIN),
         ("/admin/import/users", {"rows": [NEW_ADMIN | {"request_id": "row-1"}]}),
+        ("/admin/users", NEW_ADMIN | {"roles": ["Settlement"]}),
+        ("/admin/import/users", {"rows": [NEW_ADMIN | {"roles": ["Trader", "RiskManager"], "request_id": "row-1"}]}),
         ("/admin/users/{student}/roles", {"roles": ["Admin"]}),
+        ("/admin/users/{student}/roles", {"roles": ["RiskManager"]}),
+        ("/admin/users/{risk}/roles", {"roles": ["RiskManager", "Settlement"]}),
         ("/admin/users/{root}/reset-password", NEW_PASSWORD),
         ("/admin/users/{risk}/reset-password", NEW_PASSWORD),
         ("/admin/users/{risk}/end-second-factor", {}),
@@ -56,7 +60,8 @@ async def test_lasting_access_needs_the_password(node, path, body):
         ("/admin/users", NEW_ADMIN | {"roles": ["Trader"]}),
         ("/admin/users/{student}/reset-password", NEW_PASSWORD),
         ("/admin/users/{student}/end-second-factor", {}),
-        ("/admin/users/{root}/roles", {"roles": ["Admin", "Trader"]}),
+        ("/admin/users/{root}/roles", {"roles": ["Admin", "Settlement"]}),
+        ("/admin/users/{risk}/roles", {"roles": ["RiskManager", "Trader"]}),
     ],
 )
 async def test_a_teacher_helps_students_without_the_password(node, path, body):

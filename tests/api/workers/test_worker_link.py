@@ -5,13 +5,14 @@ from __future__ import annotations
 import socket
 from collections.abc import Iterator
 
+import msgspec
 import pytest
 import trio
 
-from api.errors import ApiError
+from api.errors import ApiError, Suspended
 from api.workers import link
 from api.workers.link import Link, LinkClosed
-from api.workers.protocol import Certificate, FromNode, UsageElsewhere, decode_from_node
+from api.workers.protocol import Certificate, Failure, FromNode, UsageElsewhere, decode_from_node, error_of, failure_of
 from api.workers.shared_rates import SharedRates, add
 
 
@@ -60,6 +61,12 @@ async def test_a_peer_that_does_not_read_causes_backpressure_and_then_an_error(
     here.enqueue(large)
     with pytest.raises(LinkClosed, match="the receiving process has stopped reading"):
         here.send()
+
+
+def test_an_error_reaches_a_worker_with_its_status_and_headers():
+    sent = msgspec.msgpack.encode(failure_of(Suspended("the key is suspended")))
+    error = error_of(msgspec.msgpack.decode(sent, type=Failure))
+    assert (type(error), error.status, error.headers) == (Suspended, 401, {"WWW-Authenticate": "Bearer"})
 
 
 def test_usage_in_one_process_is_deducted_in_the_others() -> None:

@@ -72,7 +72,7 @@ class AdminCalls:
     ) -> m.User:
         """Create a user with the given roles. A Trader needs no password, and then gets keys from `issue_key`.
 
-        The role Admin needs a recent login, or else `own_password` and any two-factor `code`.
+        A role of staff needs a recent login, or else `own_password` and any two-factor `code`.
         """
 
     @post("/admin/import/check")
@@ -95,7 +95,7 @@ class AdminCalls:
     ) -> o.AccessReceipt:
         """Replace a user's roles and revoke the user's tokens.
 
-        Granting Admin needs a recent login, or else `own_password` and any two-factor `code`.
+        Granting a role of staff needs a recent login, or else `own_password` and any two-factor `code`.
         """
 
     @write("POST", "/admin/users/<user_id>/freeze")
