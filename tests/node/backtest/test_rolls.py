@@ -404,3 +404,27 @@ def test_every_method_takes_a_former_main_contract_for_its_product(on_ticks, tmp
 
     backtest(Keeper, tick_file(tmp_path / "a.csv") if on_ticks else months())
     assert answers == [answers[1], answers[1], []]
+
+
+@pytest.mark.parametrize("on_ticks", [False, True])
+@pytest.mark.parametrize("instruments", [("rb2405", "rb2410"), ("rb", "rb2410")])
+@pytest.mark.parametrize(("name", "left"), [("rb", []), ("SHFE.rb", []), ("SHFE.rb2405", ["SHFE.rb2410"] * 2)])
+def test_cancel_all_covers_every_month_of_a_product(on_ticks, instruments, name, left, tmp_path):
+    seen = []
+
+    class Spread(Strategy):
+        def on_tick(self, tick):
+            if tick.time.day == 8 and not self.orders():
+                for month, price in (("SHFE.rb2405", 3_400), ("SHFE.rb2410", 3_740)):
+                    self.submit(month, "BUY", "OPEN", 1, price, time_condition="GTC")
+                    self.submit_stop(month, "BUY", "OPEN", 1, 4_000)
+            elif tick.time.day == 9 and not seen:
+                seen.append(len(self.orders()))
+                self.cancel_all(name)
+
+        def on_stop(self):
+            seen.append([order.instrument_id for order in self.orders()])
+
+    Spread.instruments = instruments
+    backtest(Spread, tick_file(tmp_path / "a.csv") if on_ticks else months())
+    assert seen == [4, left]

@@ -100,8 +100,8 @@ class Strategy:
         self._trader.cancel(order)
 
     def cancel_all(self, instrument_id: str | None = None) -> None:
-        """Cancel all of `orders`, or those of one contract."""
-        for order in self.orders(instrument_id):
+        """Cancel all of `orders`, or those of one contract, or those in all months of a product."""
+        for order in self._trader.orders_to_cancel(instrument_id):
             self._trader.cancel(order)
 
     # Queries

@@ -464,6 +464,16 @@ class Trader:
             months += (old.contract.instrument_id for old in self._codes[name].former if not old.named)
         return [order for order in (*self._alive, *self.stops.waiting) if order.instrument_id in months]
 
+    def orders_to_cancel(self, name: str | None) -> list[Order]:
+        """Like `orders`, but a product code also covers the months that the strategy's `instruments` name."""
+        if name is None:
+            return self.orders(None)
+        contract = self.watch(name).contract
+        if not _is_product(name, contract):
+            return self.orders(self.resolve(name))
+        months = {month for month, one in self.watches.items() if product_key(one.contract) == product_key(contract)}
+        return [order for order in self.orders(None) if order.instrument_id in months]
+
     def history(self, name: str, count: int, period: str | None, adjust: str | None = None) -> list[Bar]:
         period, watch = period or self.strategy.period, self.watch(name)
         if period not in PERIODS or type(count) is not int or not 1 <= count <= HISTORY_MAX:
