@@ -126,3 +126,43 @@ def test_a_names_first_start_may_add_a_product():
     assert restored(market, "ru", "cu", name="edited", parameters={"risk": 2}) == []
     assert restored(market, "ru", "cu", name="new") == [(RU, STOP)]
     assert restored(market, "ru") == []
+
+
+@pytest.mark.parametrize("own_side", ["BUY", "SELL"])
+@pytest.mark.parametrize("killed_at", ["CLOSE", "OPEN"])
+def test_an_interrupted_roll_does_not_count_the_lots_of_a_named_month(own_side, killed_at, capsys):
+    def on_start(self):
+        self.submit("ru", "BUY", "OPEN", 2)
+        self.submit(RU, own_side, "OPEN", 3)
+
+    def submit(new):
+        return market.kill() if new.offset.startswith(killed_at) else Products.submit(market, new)
+
+    market = Products()
+    market.rolls["ru"] = 1
+    market.start(placing(on_start=on_start), ["ru", RU], id)
+    market.rolls["ru"] = 2
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(market, "submit", submit)
+        market.start(buying(), ["ru", RU], *[id] * 3)
+    assert market.held[market.main_of("ru"), "BUY"] == 0
+    restored(market, "ru", RU)
+    assert +market.held == {(market.main_of("ru"), "BUY"): 2, (RU, own_side): 3}
+    assert "warning" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("killed_at", ["CLOSE", "OPEN"])
+def test_an_interrupted_roll_out_of_a_named_month_keeps_its_lots(killed_at, capsys):
+    def submit(new):
+        return market.kill() if new.offset.startswith(killed_at) else Products.submit(market, new)
+
+    market = Products()
+    market.start(buying("ru"), ["ru", RU], id)
+    market.rolls["ru"] = 1
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(market, "submit", submit)
+        market.start(buying(), ["ru", RU], *[id] * 3)
+    assert market.held[market.main_of("ru"), "BUY"] == 0
+    assert restored(market, "ru", RU) == [(market.main_of("ru"), STOP + GAP)]
+    assert +market.held == {(market.main_of("ru"), "BUY"): 2}
+    assert "warning" not in capsys.readouterr().out

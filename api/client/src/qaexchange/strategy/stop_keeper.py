@@ -204,7 +204,10 @@ class StopKeeper:
 
     def _finish_roll(self, key: str, expected: int) -> None:
         """Open the lots that the last run's roll has closed, unless somebody else has traded since."""
-        months = self._main_months(key)
+        product = self._trader.products[key]
+        rolled = product.main, *product.former
+        staying = {name for name, watch in self._trader.watches.items() if watch.named and watch not in rolled}
+        months = self._main_months(key) - staying
         held = sum(self._lots[month, "SELL"] - self._lots[month, "BUY"] for month in months)
         reader = self._host.reader
         later = reader.trades_after(self._file.content.bookmark, complete=True)
@@ -214,8 +217,8 @@ class StopKeeper:
             if not mark.for_target:
                 expected += trade.volume if trade.direction == "BUY" else -trade.volume
         missing = overlap(expected - held, expected)
-        if missing and len(own) == len(trades) and len(months) > 1:
-            self._trader.rolling.reopen(self._trader.products[key], missing)
+        if missing and len(own) == len(trades) and len(product.rolls) > 1:
+            self._trader.rolling.reopen(product, missing)
         elif held != expected:
             self._trader.log(
                 f"warning: the position in {key} is {held} instead of {expected}. The last run ended during a "

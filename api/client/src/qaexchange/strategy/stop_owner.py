@@ -102,12 +102,16 @@ class StopOwner:
         return {}
 
     def rolling_positions(self) -> dict[str, int]:
-        """Return the position in each product that is rolling, with the lots that the roll has yet to open again."""
-        return {
-            key: sum(watch.position + watch.carry for watch in (product.main, *product.former))
-            for key, product in self._trader.products.items()
-            if product.main.carry
-        }
+        """Return the position in each product that is rolling, with the lots that the roll has yet to open again.
+
+        The lots of a named month count only while they roll.
+        """
+        positions = {}
+        for key, product in self._trader.products.items():
+            if product.main.carry:
+                former = (watch for watch in product.former if watch.carry or not watch.named)
+                positions[key] = sum(watch.position + watch.carry for watch in (product.main, *former))
+        return positions
 
     def save_variables(self) -> None:
         """Save the variables that have changed. Only a template has any."""
