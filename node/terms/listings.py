@@ -87,8 +87,8 @@ class TermsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     A margin or fee is the sum of a rate (a fraction of turnover) and an amount (money per lot). For a product in the
     built-in product table, the name, multiplier, tick, class, margin rule, margins and fees are optional. Setting
-    either the rate or the amount of a margin or fee replaces both of the table's values. For other products, margins
-    are required (0 is allowed) and fees default to 0.
+    either the rate or the amount of a margin or fee replaces both of the table's values, but a 0 removes only the
+    part that it names. For other products, margins are required (0 is allowed) and fees default to 0.
     """
 
     product: Annotated[str, msgspec.Meta(pattern=PRODUCT_PATTERN)]
@@ -288,13 +288,14 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
     def _charge(self, of: str) -> tuple[int, int]:
         """Return the rate and the per-lot amount of a margin or fee.
 
-        Both come from the configuration if it sets either one, and otherwise from the built-in product table.
+        A configured value above 0 replaces both of the built-in product table's. A 0 removes only its own part.
         """
         rate: Exact | None = getattr(self, f"{of}_rate")
         amount: Exact | None = getattr(self, f"{of}_amount")
         product = self.known_product
-        if rate is None and amount is None and product is not None:
-            rate, amount = getattr(product, f"{of}_rate"), getattr(product, f"{of}_amount")
+        if product is not None and not (rate or amount):
+            rate = getattr(product, f"{of}_rate") if rate is None else rate
+            amount = getattr(product, f"{of}_amount") if amount is None else amount
         if rate is None and amount is None and of.startswith("margin"):
             side = of.removeprefix("margin_")
             problem = f"set the margin of a {side} lot with {of}_rate or {of}_amount (0 for no margin)"

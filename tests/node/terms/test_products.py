@@ -188,6 +188,21 @@ def test_a_partial_charge_replaces_both_table_values():
     assert terms.close_amount == 30_000
 
 
+@pytest.mark.parametrize(
+    ("zeros", "margin_rate", "fee_amount"),
+    [
+        (("margin_long_amount", "open_rate"), 120_000_000, 30_000),
+        (("margin_long_rate", "open_amount"), 0, 0),
+        (("margin_long_rate", "margin_long_amount", "open_rate", "open_amount"), 0, 0),
+    ],
+)
+def test_a_zero_removes_only_the_part_that_it_names(zeros, margin_rate, fee_amount):
+    given = dict.fromkeys(zeros, 0)
+    terms = config(instrument_id="SHFE.ni2703", product="ni", pre_settlement=120_000, **given).command()
+    assert (terms.margin_long_rate, terms.margin_long_amount) == (margin_rate, 0)
+    assert (terms.open_rate, terms.open_amount) == (0, fee_amount)
+
+
 def test_a_margin_missing_from_the_table_must_be_set():
     with pytest.raises(TermError, match=r"margin_long_rate = \(missing\): set the margin of a long lot"):
         config(

@@ -193,7 +193,7 @@ def warning(name: str, found: Collection[Difference], wanted: Terms | None, *, w
 
 
 def _add_other_parts(terms: dict[str, str], wanted: Terms) -> None:
-    """Complete the margins and fees that have both a rate and an amount. A part that is not sent becomes 0."""
+    """Complete the margins and fees that have both a rate and an amount. One part above 0 would replace both."""
     for term, other in OTHER_PART.items():
         if term in terms and getattr(wanted, other):
             terms.setdefault(other, _text(term_value(other, getattr(wanted, other))))

@@ -71,6 +71,13 @@ async def test_given_terms_override_the_table(office, configure):
     assert (terms["volume_max"], terms["position_limit"]) == (7, 1_200)
 
 
+async def test_a_zero_does_not_bring_back_a_part_that_the_table_has_replaced(office, configure):
+    configure(TABLE)
+    terms = await create(office, "CFFEX.IF9112", open_amount=0, margin_long_amount=0)
+    assert (terms["open_rate"], terms["open_amount"]) == (0, 0)
+    assert terms["margin_long_rate"] == Decimal("0.2")
+
+
 async def test_without_sessions_it_trades_around_the_clock(node, office, configure):
     configure(TABLE + 'sessions = "product"')
     assert (await create(office, "CFFEX.IF9112"))["volume_max"] == 20
