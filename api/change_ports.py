@@ -20,6 +20,8 @@ TABLES: Final = (
     "market_corrections",
     "accounts",
     "users",
+    "conditionals",
+    "notices",
 )
 Cursor = tuple[int, int]  # the index and time of a log entry that has a change
 START: Final[Cursor] = (0, 0)

@@ -30,6 +30,8 @@ TABLES: Final = (
     history.MARKET_CORRECTIONS,
     history.ACCOUNTS,
     history.USERS,
+    history.CONDITIONALS,
+    history.NOTICES,
 )
 BY_NUMBER: Final = {table.number: table for table in TABLES}
 ROWS_PER_PIECE: Final = 512

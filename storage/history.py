@@ -44,6 +44,19 @@ ACCOUNT_EVENT: Final = {0: "OPENED", 1: "FROZEN", 2: "UNFROZEN", 3: "CLOSED", 4:
 ACCOUNT_TYPE: Final = {0: "INDIVIDUAL", 1: "INSTITUTIONAL", 2: "MARKET_MAKER"}
 FREEZE_KIND: Final = {1: "TRADING", 2: "WITHDRAW", 3: "FULL"}
 USER_EVENT: Final = {0: "CREATED", 1: "FROZEN", 2: "UNFROZEN", 3: "DELETED"}
+CONDITIONAL_OFFSET: Final = {**OFFSET, 4: "CLOSEANY", 5: "CLOSEALL"}
+CONDITION_TYPE: Final = {0: "STOP_LOSS", 1: "TAKE_PROFIT", 2: "PRICE_TOUCH"}
+TRIGGER_CONDITION: Final = {0: "GE", 1: "LE"}
+CONDITIONAL_STATE: Final = {0: "PENDING", 1: "TRIGGERED", 2: "CANCELLED", 3: "EXPIRED", 4: "FAILED"}
+CONDITIONAL_EVENT: Final = {
+    0: "PLACED", 1: "MODIFIED", 2: "ORDERED", 3: "WAITING", 4: "TRIGGERED", 5: "CANCELLED", 6: "EXPIRED", 7: "FAILED",
+}  # fmt: skip
+NOTICE_EVENT: Final = {
+    0: "MARGIN_CALL", 1: "MARGIN_CALL_ENDED", 2: "LIQUIDATION_STARTED", 3: "LIQUIDATION_ENDED",
+    4: "LOSS_LIMIT_REACHED", 5: "LOSS_LOCK_ENDED", 6: "LIMITS_CHANGED", 7: "POSITION_LIMIT_CHANGED",
+}  # fmt: skip
+RISK_LEVEL: Final = {0: "NORMAL", 1: "ELEVATED", 2: "HIGH", 3: "CRITICAL", 4: "LIQUIDATION"}
+LIQUIDATION_STATE: Final = {1: "DONE", 2: "DEFICIT", 3: "EXHAUSTED", 4: "CALLED_OFF"}
 IMPORTED: Final = {1: "RECORDED", 2: "SIMULATED"}
 ONLY_IMPORTS: Final = 1_000_000  # in `written_from`: no rules level writes this version; only imported rows have it
 
@@ -284,10 +297,41 @@ USERS: Final = Table(
     ),
     description="the creation, freezing and deletion of every user",
 )  # fmt: skip
+CONDITIONALS: Final = Table(  # written from rules level 16 on, like `notices`
+    "conditionals", 21, Access.ACCOUNT,
+    (
+        Column("account_id", TEXT), Column("conditional_order_id", INT), Column("instrument_id", TEXT),
+        Column("client_order_id", TEXT), _code("event", CONDITIONAL_EVENT), _code("state", CONDITIONAL_STATE),
+        _code("direction", DIRECTION), _code("offset", CONDITIONAL_OFFSET), _code("price_type", PRICE_TYPE),
+        Column("order_price", PRICE, null=True), Column("order_volume", INT), Column("volume_left", INT),
+        _code("condition_type", CONDITION_TYPE), _code("trigger_condition", TRIGGER_CONDITION),
+        Column("trigger_price", PRICE), Column("valid_until_ns", INT, null=True), Column("created_at_ns", INT),
+        Column("cancel_resting_closes", Kind.BOOL), Column("close_today_first", Kind.BOOL),
+        Column("bracket_id", INT, null=True), Column("entry_order_id", INT, null=True),
+        Column("order_id", INT, null=True), Column("code", INT, null=True), Column("detail", TEXT, null=True),
+        Column("detail_zh", TEXT, null=True),
+    ),
+    key=("account_id",), description="the placement, every change and the end of every conditional order",
+)  # fmt: skip
+NOTICES: Final = Table(
+    "notices", 22, Access.ACCOUNT,
+    (
+        Column("account_id", TEXT), _code("event", NOTICE_EVENT), Column("actor", TEXT),
+        _code("risk_level", RISK_LEVEL, null=True), Column("liquidation_id", INT, null=True),
+        _code("state", LIQUIDATION_STATE, null=True), Column("detail", TEXT, null=True),
+        Column("balance", MONEY, null=True), Column("margin", MONEY, null=True), Column("loss", MONEY, null=True),
+        Column("daily_loss", MONEY, null=True), Column("total_lots", INT, null=True),
+        Column("allowed_products", TEXT, null=True), Column("orders_alive", INT, null=True),
+        Column("order_turnover", MONEY, null=True), Column("order_volume", INT, null=True),
+        Column("instrument_id", TEXT, null=True), Column("volume", INT, null=True),
+    ),
+    key=("account_id",), description="margin calls, liquidations, reached loss limits and changes of limits",
+)  # fmt: skip
 
 TABLES: Final = (
     ORDERS, FILLS, TRADES, QUOTES, BOOKS, KLINES, FUNDS, EQUITY, POSITIONS, SETTLEMENTS, STATEMENTS, AUDIT,
     ANNOUNCEMENTS, CORRECTIONS, MARKET_CORRECTIONS, KLINE_CORRECTIONS, LOTS, ORDER_FEES, ACCOUNTS, USERS,
+    CONDITIONALS, NOTICES,
 )  # fmt: skip
 BY_NAME: Final = {table.name: table for table in TABLES}
 # Unions of two tables. A column that one table lacks is null in its rows.

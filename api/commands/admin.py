@@ -25,7 +25,7 @@ from node.exchange.commands import Command
 from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.product_changes import NO_CHANGES, ProductChanges
-from node.exchange.funds import insurance_fund
+from node.exchange.funds import account_rules, insurance_fund, limit_changes
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 from node.exchange.trading_day.calendar import day_number as number_of
@@ -404,7 +404,7 @@ def set_position_limit(machine: Machine, principal: Principal, body: schemas.Set
 
 
 def set_account_limits(
-    principal: Principal, account: Account, body: schemas.SetAccountLimits
+    machine: Machine, principal: Principal, account: Account, body: schemas.SetAccountLimits
 ) -> commands.SetAccountLimits:
     """Build the command that sets an account's limits. Those missing from the request keep their current values."""
     return commands.SetAccountLimits(
@@ -413,7 +413,37 @@ def set_account_limits(
         account.order_turnover_max if body.order_turnover is None else int(body.order_turnover),
         account.order_volume_max if body.order_volume is None else body.order_volume,
         principal.user_id,
+        rules=_changed_rules(machine, account, body),
     )
+
+
+def _changed_rules(machine: Machine, account: Account, body: schemas.SetAccountLimits) -> commands.RuleValues | None:
+    """Return the account's rules after a request, or None if it changes none. Raises Refused."""
+    before = rules = account_rules.values_of(account)
+    if body.daily_loss is not None:
+        rules = rules._replace(daily_loss_units=int(body.daily_loss))
+    if body.total_lots is not None:
+        rules = rules._replace(total_lots=body.total_lots)
+    if body.all_products and body.allowed_products is not None:
+        raise Malformed("give allowed_products or all_products, not both", zh="不能同时指定品种列表和全部品种")
+    if body.all_products:
+        rules = rules._replace(products=None)
+    elif body.allowed_products is not None:
+        kept = before.products or []  # these may have no listed month now
+        products = {code if code in kept else _product_named(machine, code) for code in body.allowed_products}
+        rules = rules._replace(products=sorted(products))
+    if rules == before:
+        return None
+    check_rules(partial(limit_changes.check_rules, values=rules), machine)
+    return rules
+
+
+def _product_named(machine: Machine, code: str) -> str:
+    """Return the full name of a product, or of a contract that has no product. Raises Refused (404)."""
+    contract = machine.resolve(code)
+    if contract is None or contract.terms.product:
+        contract = queries_state.product(machine, code)[0]
+    return account_rules.product_of(contract)
 
 
 def set_risk_parameters(machine: Machine, principal: Principal, body: schemas.SetRiskParameters) -> Command:

@@ -68,6 +68,7 @@ ORDER_REJECT_REASONS: Final = {  # OrdRejReason (103)
     **dict.fromkeys(
         (rejects.INSUFFICIENT_FUNDS.code, rejects.POSITION_LIMIT.code, rejects.ORDER_AMOUNT_TOO_LARGE.code), 3
     ),
+    rejects.ACCOUNT_RULE.code: 3,
     rejects.ORDER_NOT_FOUND.code: 5,
     rejects.REQUEST_ID_REUSED.code: 6,
     rejects.BAD_ORDER_PARAMETERS.code: 11,

@@ -9,7 +9,9 @@ from typing import Any, Final
 from api.identity.permissions import role_names
 from api.render import objects as render
 from node.exchange.admin.announcements import Announcement
+from node.exchange.commands import RuleValues
 from node.exchange.execution.risk import RiskParameters
+from node.exchange.funds.account_rules import values_of
 from node.exchange.funds.ledger import FEN, Account
 from node.exchange.funds.liquidation import Liquidation, amount_below, amount_to_end
 from node.exchange.funds.risk_monitor import Alert, level_of
@@ -102,16 +104,21 @@ def account_row(account: Account, names: bool = False) -> dict[str, Any]:
         "allow_close": account.allow_close,
         "freeze_reason": account.freeze_reason or None,
         "orders_alive": len(account.live),
-        "limits": order_limits(account.orders_alive_max, account.order_turnover_max, account.order_volume_max),
+        "limits": order_limits(
+            account.orders_alive_max, account.order_turnover_max, account.order_volume_max, values_of(account)
+        ),
     }
 
 
-def order_limits(orders_alive: int, turnover_units: int, volume: int) -> dict[str, Any]:
-    """Render an account's own order limits. One that is 0 becomes null, because the default applies."""
+def order_limits(orders_alive: int, turnover_units: int, volume: int, rules: RuleValues) -> dict[str, Any]:
+    """Render an account's own order limits and rules. One that is 0 becomes null, because the default applies."""
     return {
         "orders_alive": orders_alive or None,
         "order_turnover": render.money(turnover_units) if turnover_units else None,
         "order_volume": volume or None,
+        "daily_loss": render.money(rules.daily_loss_units) if rules.daily_loss_units else None,
+        "total_lots": rules.total_lots or None,
+        "allowed_products": rules.products,
     }
 
 

@@ -38,6 +38,7 @@ from node.exchange.admin.contests import ERASED
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import AccountSettled, DaySettled, ExpiryClosed, TradeExecuted
 from node.exchange.execution.orders import Order
+from node.exchange.funds import account_rules
 from node.exchange.funds.cash_flows import Flow
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import Position
@@ -175,7 +176,30 @@ def account_figures_body(account: Account, figures: AccountFigures) -> dict[str,
     body = AccountBody(*fields)
     body.risk_level = RISK_LEVELS[account.risk_level]
     body.liquidating = account.liquidating
-    return msgspec.structs.asdict(body)
+    return msgspec.structs.asdict(body) | {
+        "withheld_profit": money(account.withheld_profit()),
+        "rules": rules_body(account),
+    }
+
+
+def rules_body(account: Account) -> dict[str, Any] | None:
+    """Render an account's rules with the room that they leave, or return None if it has none."""
+    rules = account.rules
+    if rules is None:
+        return None
+    loss = account_rules.loss_today(account)
+    loss_room = 0 if rules.is_locked else max(0, rules.daily_loss_units - loss)
+    lots = account_rules.lots_used(account)
+    return {
+        "daily_loss": money(rules.daily_loss_units) if rules.daily_loss_units else None,
+        "loss_today": money(loss),
+        "loss_room": money(loss_room) if rules.daily_loss_units else None,
+        "loss_locked": rules.is_locked,
+        "total_lots": rules.total_lots or None,
+        "lots_used": lots,
+        "lots_room": max(0, rules.total_lots - lots) if rules.total_lots else None,
+        "allowed_products": rules.products,
+    }
 
 
 def position_body(account: Account, position: Position) -> dict[str, Any]:

@@ -49,6 +49,7 @@ _CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?(?:
 # A cursor has a bit for each of these tables that its reader could see in full. Add new tables only at the end.
 _RESTRICTED: Final = (
     "orders", "fills", "funds", "order_fees", "positions", "statements", "corrections", "accounts", "users",
+    "conditionals", "notices",
 )  # fmt: skip
 
 

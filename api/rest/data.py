@@ -54,22 +54,23 @@ _ALL: Final[dict[str, tuple[P, ...]]] = {
     **dict.fromkeys(("trades", "quotes", "books", "settlements", "announcements"), (P.VIEW_MARKET_DATA,)),
     "market_corrections": (P.VIEW_MARKET_DATA,),
     **dict.fromkeys(("klines", "kline_corrections"), (P.VIEW_KLINE, P.VIEW_MARKET_DATA)),
-    "orders": (P.VIEW_ALL_ORDERS,),
+    **dict.fromkeys(("orders", "conditionals"), (P.VIEW_ALL_ORDERS,)),
     "fills": (P.VIEW_ALL_TRADES, P.VIEW_ALL_ORDERS),
     **dict.fromkeys(("positions", "lots"), (P.VIEW_ALL_POSITIONS,)),
     **dict.fromkeys(("funds", "equity", "statements", "corrections", "order_fees"), (P.VIEW_ALL_ACCOUNTS,)),
-    "accounts": (P.VIEW_ALL_ACCOUNTS,),
+    **dict.fromkeys(("accounts", "notices"), (P.VIEW_ALL_ACCOUNTS,)),
     "users": (P.VIEW_USERS, P.VIEW_AUDIT_LOGS),
     "audit": (P.VIEW_AUDIT_LOGS,),
 }
 _OWN: Final[dict[str, P]] = {
-    "orders": P.VIEW_OWN_ORDERS,
+    **dict.fromkeys(("orders", "conditionals"), P.VIEW_OWN_ORDERS),
     "fills": P.VIEW_OWN_TRADES,
     **dict.fromkeys(("positions", "lots"), P.VIEW_OWN_POSITIONS),
     **dict.fromkeys(("funds", "equity", "statements", "corrections", "order_fees"), P.VIEW_OWN_ACCOUNT),
-    "accounts": P.VIEW_OWN_ACCOUNT,
+    **dict.fromkeys(("accounts", "notices"), P.VIEW_OWN_ACCOUNT),
 }
-_PERSONAL: Final = ("accounts",)  # it links accounts to users, and statistics do not need that
+# Statistics need no link from accounts to users, and no stops, which can still be pending after their day is settled.
+_PERSONAL: Final = ("accounts", "conditionals", "notices")
 _CONTENT: Final[dict[Form, str]] = {
     "csv": "text/csv; charset=utf-8",
     "json": "application/json",

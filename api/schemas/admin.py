@@ -23,6 +23,7 @@ from api.schemas.trading import (
     WriteQuery,
 )
 from node.exchange.identity.credentials import KEY_ADDRESSES_MAX
+from node.exchange.types import ALLOWED_PRODUCTS_MAX, TOTAL_LOTS_MAX
 from node.terms.decimals import Exact
 
 RoleName = Literal["Admin", "RiskManager", "Settlement", "Trader", "Analyst", "ReadOnly"]
@@ -333,12 +334,19 @@ class SetPositionLimit(Body, frozen=True, kw_only=True):
 
 
 class SetAccountLimits(Body, frozen=True, kw_only=True):
-    """Changes to the order limits of one account. Omitted limits stay, and 0 restores the exchange's limit."""
+    """Changes to the order limits and rules of one account. Omitted ones stay, and 0 restores the exchange's limit."""
 
     orders_alive: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # The most live orders. 0: the exchange's limit.
     order_turnover: Units | None = None  # The most yuan that one order may be worth. 0: the exchange's limit.
     # The most lots in one order. 0: the instrument's limit.
     order_volume: Annotated[int, Meta(ge=0, le=10**9)] | None = None
+    # The yuan that the account may lose in a trading day before it is liquidated and locked. 0: no limit.
+    daily_loss: Units | None = None
+    # The most long plus short lots in all contracts, with resting opening orders. 0: no limit.
+    total_lots: Annotated[int, Meta(ge=0, le=TOTAL_LOTS_MAX)] | None = None
+    # The products in which it may open positions, such as `cu` or `SHFE.cu`. `[]` allows none.
+    allowed_products: Annotated[list[Id], Meta(max_length=ALLOWED_PRODUCTS_MAX)] | None = None
+    all_products: bool = False  # Remove the rule `allowed_products`.
 
 
 class SetRiskParameters(Body, frozen=True, kw_only=True):

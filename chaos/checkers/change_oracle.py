@@ -10,10 +10,11 @@ from decimal import Decimal
 from typing import Any, Final
 
 from node.exchange import commands, events
-from node.exchange.types import MONEY_SCALE, FundsKind
+from node.exchange.types import MONEY_SCALE, ConditionalState, FundsKind, RiskLevel
 
 Change = dict[str, Any]
 FIRST_LEVEL: Final = 15  # with rows for accounts and users, and with request ids
+NOTICES_LEVEL: Final = 16  # with rows for conditional orders and notices
 _PAYMENTS: Final = (commands.Deposit, commands.Withdraw, commands.AdjustCash)
 _USER_EVENTS: Final = ("UNFROZEN", "FROZEN", "DELETED")  # by status
 
@@ -46,6 +47,7 @@ class ChangeOracle:
                 changes += self._of_trading(event)
                 changes += _of_money(event, request_id)
                 changes += self._of_registry(event)
+                changes += _of_notices(event) if self._level >= NOTICES_LEVEL else ()
                 if isinstance(event, events.FundsMoved):
                     request_id = ""
         return [change | {"log_index": index, "timestamp": time_ns} for change in changes]
@@ -122,6 +124,31 @@ def _of_money(event: events.Event, request_id: str) -> Iterator[Change]:
             yield {"table": "corrections", "account_id": event.account_id, "profit_change": _money(event.profit_units)}
         case events.TradeBusted() | events.SettlementCorrected():
             yield {"table": "market_corrections", "instrument_id": event.instrument_id}
+
+
+def _of_notices(event: events.Event) -> Iterator[Change]:
+    match event:
+        case events.ConditionalRecorded():
+            stop = {"conditional_order_id": event.conditional_id, "state": ConditionalState(event.state).name}
+            yield {"table": "conditionals", "account_id": event.account_id, **stop}
+            return
+        case events.RiskAlerted() if event.level >= RiskLevel.HIGH:
+            name = "MARGIN_CALL"
+        case events.RiskAlerted() if event.previous_level >= RiskLevel.HIGH:
+            name = "MARGIN_CALL_ENDED"
+        case events.LiquidationStarted():
+            name = "LIQUIDATION_STARTED"
+        case events.LiquidationEnded():
+            name = "LIQUIDATION_ENDED"
+        case events.LossLockChanged():
+            name = "LOSS_LIMIT_REACHED" if event.is_locked else "LOSS_LOCK_ENDED"
+        case events.LimitsChanged():
+            name = "LIMITS_CHANGED"
+        case events.LimitsSet() if event.instrument_id:
+            name = "POSITION_LIMIT_CHANGED"
+        case _:
+            return
+    yield {"table": "notices", "account_id": event.account_id, "event": name}
 
 
 def difference(copied: Sequence[Mapping[str, Any]], expected: Sequence[Change]) -> str:

@@ -16,7 +16,7 @@ from api.identity.permissions import role_names
 from node.backup.id_jump import NO_PASSWORD
 from node.exchange.events import Event, RolesChanged, UserStatusChanged
 from node.exchange.execution.risk import lacks_trading_role
-from node.exchange.funds import debtor_orders, restrictions
+from node.exchange.funds import account_rules, debtor_orders, restrictions
 from node.exchange.funds.ledger import Account
 from node.exchange.identity import issued_keys, restored_freezes
 from node.exchange.identity.credentials import ISSUER_RESET
@@ -136,10 +136,14 @@ class Revocations:
         restrictions.inherit(last, account, [later], [])
         for instrument_id in account.position_limits.keys() - self._restored.instruments.keys():
             del account.position_limits[instrument_id]
+        if not self._restored.rules.has_account_rules and account.rules is not None:
+            account.rules = None
+            self._note(account.user, f"lacks the later rules of {account.account_id}, which need rules level 16")
+        if _limits_of(account) != limits or (account.freeze, account.allow_close) != freeze:
+            restored_freezes.add_account(self._restored, account)
         if _limits_of(account) != limits:
             self._note(account.user, f"has the later limits on {account.account_id}")
         if (account.freeze, account.allow_close) != freeze:
-            restored_freezes.add_account(self._restored, account)
             self._note(account.user, f"has {account.account_id} frozen ({FreezeKind(account.freeze).name.lower()})")
             if account.live and not self._restored.rules.restores_account_freezes:
                 self._note(account.user, f"still has resting orders in {account.account_id}")
@@ -182,7 +186,8 @@ class Revocations:
 
 
 def _limits_of(account: Account) -> tuple[object, ...]:
-    return account.orders_alive_max, account.order_turnover_max, account.order_volume_max, dict(account.position_limits)
+    order_limits = account.orders_alive_max, account.order_turnover_max, account.order_volume_max
+    return order_limits, dict(account.position_limits), account_rules.values_of(account)
 
 
 def _secret_of(user: User) -> str:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from node.exchange.commands import AnyCommand, Command, HaltCondition, PaymentCondition
+from node.exchange.commands import AnyCommand, Command, HaltCondition, PaymentCondition, RulesChange
 from node.exchange.events import AnyEvent, Event
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -31,8 +31,10 @@ class CodecError(ValueError):
 
 
 def encode_command(command: Command) -> bytes:
-    if (isinstance(command, PaymentCondition) and command.unless_equal_after is None) or (
-        isinstance(command, HaltCondition) and command.halted_index is None
+    if (
+        (isinstance(command, PaymentCondition) and command.unless_equal_after is None)
+        or (isinstance(command, HaltCondition) and command.halted_index is None)
+        or (isinstance(command, RulesChange) and command.rules is None)
     ):
         return _encode((command.__struct_config__.tag, *msgspec.structs.astuple(command)[:-1]))
     return _encode(command)

@@ -13,7 +13,7 @@ address.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -142,7 +142,21 @@ class FreezeAccount(Command, frozen=True, tag=11):
     origin: str = ""
 
 
-class SetAccountLimits(Command, frozen=True, tag=12):
+class RuleValues(NamedTuple):
+    """The rules of an account (RULES.md, account-rules). A limit of 0 is not set."""
+
+    daily_loss_units: int
+    total_lots: int
+    products: list[str] | None  # EXCHANGE.product; None allows all
+
+
+class RulesChange(Command, frozen=True, kw_only=True):
+    """The field that an account's limits have from rules level 16 on. `encode_command` omits it unless it is set."""
+
+    rules: RuleValues | None = None  # None keeps the account's rules
+
+
+class SetAccountLimits(RulesChange, frozen=True, tag=12):
     """Override the exchange's order limits for one account. 0 restores the default."""
 
     account_id: str

@@ -202,6 +202,27 @@ class LimitsSet(Event, frozen=True, tag=20):
     instrument_id: str
 
 
+class LimitsChanged(Event, frozen=True, tag=170):
+    """An account's order limits and rules after they were set or inherited. A limit of 0 is not set."""
+
+    account_id: str
+    orders_alive: int
+    order_turnover_units: int
+    order_volume: int
+    daily_loss_units: int
+    total_lots: int
+    products: list[str] | None  # None allows all
+
+
+class LossLockChanged(Event, frozen=True, tag=171):
+    """An account reached its daily loss limit, or its lock ended."""
+
+    account_id: str
+    is_locked: bool
+    limit_units: int  # 0: the limit was removed
+    loss_units: int  # clamped to 64 bits
+
+
 # Instruments and sessions
 
 
@@ -361,6 +382,35 @@ class ConditionalEnded(Event, frozen=True, tag=29):
     account_id: str
     instrument_id: str
     state: int  # types.ConditionalState
+    order_id: int
+    code: int
+    detail: str
+
+
+class ConditionalRecorded(Event, frozen=True, tag=172):
+    """A conditional order's terms and state after a change, for the history. Prices are in money units."""
+
+    conditional_id: int
+    account_id: str
+    instrument_id: str
+    client_order_id: str
+    change: int  # types.ConditionalChange
+    state: int  # types.ConditionalState
+    direction: int
+    offset: int
+    price_type: int
+    price_units: int
+    volume: int
+    volume_left: int
+    condition: int
+    comparison: int
+    trigger_units: int
+    valid_until_ns: int
+    insert_ns: int
+    cancel_resting_closes: bool
+    close_today_first: bool
+    bracket_id: int
+    entry_order_id: int
     order_id: int
     code: int
     detail: str
@@ -1026,6 +1076,8 @@ AnyEvent = (
     | AccountBound
     | AccountFrozen
     | LimitsSet
+    | LimitsChanged
+    | LossLockChanged
     | InstrumentModified
     | InstrumentStatusChanged
     | CalendarSet
@@ -1035,6 +1087,7 @@ AnyEvent = (
     | AuctionMatched
     | ConditionalPlaced
     | ConditionalEnded
+    | ConditionalRecorded
     | RiskParametersSet
     | RiskAlerted
     | LiquidationStarted

@@ -29,6 +29,8 @@ INSTRUMENTS_MAX: Final = 100_000  # including those that have ended
 EARLIER_INSTRUMENTS_MAX: Final = 10_000  # below rules level 9
 ACCOUNTS_MAX: Final = 100_000
 CLOSED_ACCOUNTS_MAX: Final = 100_000  # retained for queries, from level 4 on
+ALLOWED_PRODUCTS_MAX: Final = 200  # in the rules of one account
+TOTAL_LOTS_MAX: Final = 10**9
 ORDERS_ALIVE_PER_ACCOUNT_MAX: Final = 10_000
 MATCHES_MAX: Final = 1_000  # trades of an auction in one command; at level 6 also the matches of one order
 # Resting orders that one order trades with or cancels, from level 8 on. Level 7 allowed 10,000 of each.
@@ -293,6 +295,14 @@ class ConditionalState(IntEnum):
     CANCELLED = 2
     EXPIRED = 3
     FAILED = 4  # triggered, but the order was rejected
+
+
+class ConditionalChange(IntEnum):
+    PLACED = 0
+    MODIFIED = 1
+    ORDERED = 2  # it sent an order or got fills, and may need more orders
+    WAITING = 3  # it has triggered, but cannot close its lots now
+    ENDED = 4
 
 
 class AnnouncementKind(IntEnum):

@@ -24,6 +24,7 @@ from node.exchange.levels.rules import FIRST, LEVELS
 from node.exchange.machine import Machine
 from node.exchange.types import MARKET_ACCOUNT
 from node.history import imported_rows
+from node.history.notice_rows import NoticeRows
 from node.history.registry_rows import RegistryRows
 from node.history.row_writer import Live, RowWriter, Stored, clamp_int64
 from node.views.bars import Bars, Market
@@ -152,8 +153,10 @@ class Recorder:
         self._prefixes = {table: Prefixes(table) for table in history.TABLES}
         self._writer = RowWriter(self._bars, *(self._prefixes[table] for table in (ORDERS, FILLS, TRADES)))
         self._registry = RegistryRows(self._put, lambda: self._command)
+        self._notices = NoticeRows(self._put, lambda: self._command)
         self._handlers: dict[type[Event], Callable[[Any], None]] = {
             **self._registry.handlers(),
+            **self._notices.handlers(),
             events.SnapshotPlayed: self._bars.played,
             events.MissedTradesAdded: self._bars.add_missed,
             events.MarketFunded: self._market_funded,
@@ -256,6 +259,7 @@ class Recorder:
         self._omits_entrants = LEVELS[level - 1].forgets_entrants
         self._omits_account_names = LEVELS[level - 1].forgets_account_names
         self._audits_outcomes = LEVELS[level - 1].audits_outcomes
+        self._notices.follow(LEVELS[level - 1])
         for prefixes in self._prefixes.values():
             prefixes.follow(level)
 
@@ -384,9 +388,11 @@ class Recorder:
 
     def _risk_alerted(self, event: events.RiskAlerted) -> None:
         self._put(EQUITY, event.account_id, event.account_id, 2, event.balance_units, event.margin_units)
+        self._notices.risk_alerted(event)
 
     def _liquidation(self, event: events.LiquidationStarted | events.LiquidationEnded) -> None:
         self._put(EQUITY, event.account_id, event.account_id, 3, event.balance_units, event.margin_units)
+        self._notices.liquidation(event)
 
     # Settlement
 
@@ -494,6 +500,9 @@ class Recorder:
         actor, origin = fields.pop("by", ""), fields.pop("origin", "")
         fields.pop("unless_equal_after", None)
         fields.pop("halted_index", None)
+        if type(command) is commands.SetAccountLimits:
+            del fields["rules"]
+            fields |= command.rules._asdict() if command.rules else {}
         for secret in SECRETS:
             fields.pop(secret, None)
         if type(command) is commands.ImportBars:

@@ -36,6 +36,7 @@ from node.exchange.types import (
     UserStatus,
     VolumeCondition,
 )
+from node.views.messages.render import english
 from tests.golden.numbers import shown, shown_day, shown_time
 
 OFFSET_WORDS = {
@@ -265,6 +266,16 @@ class EventFormatter:
     def _LimitsSet(self, event: e.LimitsSet) -> str:
         return "limits set"
 
+    def _LimitsChanged(self, event: e.LimitsChanged) -> str:
+        return ""  # it repeats the command for the history
+
+    def _LossLockChanged(self, event: e.LossLockChanged) -> str:
+        change = "locked" if event.is_locked else "unlocked"
+        return f"{self._names.person(event.account_id)} {change} at a loss of {money(event.loss_units)}"
+
+    def _ConditionalRecorded(self, event: e.ConditionalRecorded) -> str:
+        return ""  # it repeats the order's other events for the history
+
     def _UserStatusChanged(self, event: e.UserStatusChanged) -> str:
         return f"user {self._names.user(event.user_id)} {UserStatus(event.status).name}"
 
@@ -385,7 +396,7 @@ class EventFormatter:
         return f"alert {who} {levels} margin {money(event.margin_units)} of {money(event.balance_units)}"
 
     def _LiquidationStarted(self, event: e.LiquidationStarted) -> str:
-        because = f" because {event.reason}" if event.reason else ""
+        because = f" because {english(event.reason)}" if event.reason else ""
         who = self._names.person(event.account_id)
         return (
             f"liquidation of {who} started margin {money(event.margin_units)} of {money(event.balance_units)}{because}"

@@ -681,9 +681,11 @@ class Scenario:
         given = pairs(text)
         orders, turnover = whole(given.pop("orders", "0")), scaled(given.pop("turnover", "0"), MONEY_SCALE)
         lots = whole(given.pop("lots", "0"))
+        loss, total = scaled(given.pop("loss", "0"), MONEY_SCALE), whole(given.pop("total", "0"))
         if given:
-            raise ScenarioError(f"{', '.join(given)}: an account has limits of orders, turnover and lots")
-        return commands.SetAccountLimits(self._account_id(name), orders, turnover, lots)
+            raise ScenarioError(f"{', '.join(given)}: an account has limits of orders, turnover, lots, loss and total")
+        rules = commands.RuleValues(loss, total, None) if loss or total else None
+        return commands.SetAccountLimits(self._account_id(name), orders, turnover, lots, rules=rules)
 
     def _limit_position(self, name: str, code: str, lots: str) -> commands.SetPositionLimit:
         return commands.SetPositionLimit(self._account_id(name), self._instrument(code).instrument_id, whole(lots))
@@ -933,7 +935,7 @@ _ADMINISTRATION: list[tuple[re.Pattern[str], Build]] = [
     (re.compile(rf"stop ({NAME})"), Scenario._stop_user),
     (re.compile(rf"close-account ({NAME})"), Scenario._close_account),
     (re.compile(rf"bind ({NAME}) to ({NAME})"), Scenario._bind),
-    (re.compile(rf"limit ({NAME}) ((?:(?:orders|turnover|lots) \S+ ?)+)"), Scenario._limit_orders),
+    (re.compile(rf"limit ({NAME}) ((?:(?:orders|turnover|lots|loss|total) \S+ ?)+)"), Scenario._limit_orders),
     (re.compile(rf"limit ({NAME}) (\S+) to (\S+) lots"), Scenario._limit_position),
     (re.compile(r"(halt|resume) the market"), Scenario._halt_market),
     (re.compile(r"(suspend|resume) product (\S+)"), Scenario._suspend_product),

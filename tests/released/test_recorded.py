@@ -127,6 +127,8 @@ def test_released_schemas_are_unchanged(release: Path) -> None:
             assert "unless_equal_after" in str(now["commands"][tag].pop())
     if len(before["commands"].get("251", ())) == len(now["commands"]["251"]) - 1:  # likewise a resume, from level 16
         assert "halted_index" in str(now["commands"]["251"].pop())
+    if len(before["commands"]["12"]) == len(now["commands"]["12"]) - 1:  # and an account's rules
+        assert "rules" in str(now["commands"]["12"].pop())
     for kind in ("commands", "events"):
         changed = {tag: now[kind].get(tag) for tag, shape in before[kind].items() if now[kind].get(tag) != shape}
         assert changed == {}, f"{kind} of {release.name} have changed; see docs/formats.md"

@@ -25,6 +25,7 @@ from node.exchange.events import (
     LiquidationEnded,
     LiquidationStarted,
     LockedDayNotified,
+    LossLockChanged,
     PositionExpired,
     RelistingNotified,
     RiskAlerted,
@@ -186,6 +187,19 @@ def _liquidation_started(_machine: Machine, event: LiquidationStarted) -> Descri
         "critical",
         f"Forced liquidation started: {funds}. The exchange is cancelling your orders and closing your positions.",
         f"强行平仓开始：{funds_zh}。交易所正在撤销您的委托并平仓。",
+    )
+
+
+def _loss_lock(_machine: Machine, event: LossLockChanged) -> Description:
+    if not event.is_locked:
+        text = "The lock of your daily loss limit has ended."
+        return Description("loss_lock_ended", "info", text, "单日亏损锁定已解除。")
+    limit, loss = _amount(event.limit_units), _amount(event.loss_units)
+    return Description(
+        "loss_limit_reached",
+        "critical",
+        f"Daily loss limit reached: loss {loss}, limit {limit}. You can open no position until the next settlement.",
+        f"已达到单日亏损限额：亏损 {loss}，限额 {limit}。下次结算前不能开仓。",
     )
 
 
@@ -391,6 +405,7 @@ DESCRIBERS: Final[dict[type, Callable[[Machine, Any], Description]]] = {
     RiskAlerted: _risk,
     LiquidationStarted: _liquidation_started,
     LiquidationEnded: _liquidation_ended,
+    LossLockChanged: _loss_lock,
     PositionExpired: _expiry,
     FillReversed: _trade_busted,
     StatementCorrected: _settlement_corrected,

@@ -18,6 +18,7 @@ from api.rest.route import Call, Result, Route, read, write
 from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import CloseAccount
+from node.exchange.funds import account_rules
 from node.exchange.funds.ledger import Account
 
 VIEW: Final = any_of(P.VIEW_ALL_ACCOUNTS)
@@ -93,11 +94,13 @@ async def close(call: Call) -> Result:
 
 @serial("account {account_id}")
 async def limits(call: Call) -> Result:
-    """Change an account's order limits. Omitted limits stay. The response has all the resulting `limits`."""
-    command = admin_commands.set_account_limits(call.principal, _named(call), call.body)
+    """Change an account's order limits and rules. Omitted ones stay. The response has all the resulting `limits`."""
+    account = _named(call)
+    command = admin_commands.set_account_limits(call.context.machine, call.principal, account, call.body)
+    rules = command.rules or account_rules.values_of(account)
     result = await call.submit(command)
     result.data["limits"] = admin_views.order_limits(
-        command.orders_alive, command.order_turnover_units, command.order_volume
+        command.orders_alive, command.order_turnover_units, command.order_volume, rules
     )
     return result
 

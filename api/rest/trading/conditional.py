@@ -10,8 +10,7 @@ from api.identity import actions
 from api.identity.permissions import P
 from api.limits import request_cost
 from api.limits.chunking import render_in_chunks
-from api.queries import state as queries_state
-from api.render import objects as render
+from api.queries import conditionals
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from node.exchange.types import ConditionalState
@@ -43,20 +42,14 @@ async def modify(call: Call) -> Result:
 
 
 async def listed(call: Call) -> Result:
-    """List an account's pending and recently finished conditional orders, newest first."""
+    """List an account's pending and finished conditional orders, newest first."""
     query: trading_schemas.ConditionalQuery = call.query
     account = call.principal.account_of(call.context.machine, query.account_id, P.VIEW_ALL_ORDERS)
-    found = [
-        conditional
-        for conditional in reversed(account.conditionals.values())
-        if query.start_ns <= conditional.insert_ns <= query.end_ns
-        and query.status in ("", ConditionalState(conditional.state).name)
-    ]
-    return Result(queries_state.paged("orders", found, query.page, query.page_size, render.conditional_body))
+    return Result(await conditionals.page(call.context, account, query))
 
 
 async def statistics(call: Call) -> Result:
-    """Count your conditional orders by status."""
+    """Count your pending and recently finished conditional orders by status."""
     accounts = call.principal.user.accounts.values()
     request_cost.count_scanned(sum(len(account.conditionals) for account in accounts))
     states = Counter[int]()

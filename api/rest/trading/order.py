@@ -11,7 +11,7 @@ from api.identity import actions
 from api.identity.permissions import P, any_of
 from api.identity.principal import order_number
 from api.limits import request_cost
-from api.queries import evicted_orders, history_lists
+from api.queries import conditionals, evicted_orders, history_lists
 from api.queries import state as queries_state
 from api.queries.history_pages import gaps
 from api.queries.whole_lists import HistoryReader
@@ -164,9 +164,15 @@ async def order(call: Call) -> Result:
 
 
 async def by_client_id(call: Call) -> Result:
-    """Get an order by its client order id. Use this to learn the outcome of a request whose response was lost."""
+    """Get an order by its client order id. Use this to learn the outcome of a request whose response was lost.
+
+    The id of a triggered conditional order finds its resulting order. Any other conditional order is described
+    itself: `order_id` is its own id (`C…`), and `status` is Pending, Cancelled, Expired or Failed.
+    """
     machine, requested = call.context.machine, call.path["client_order_id"]
     account = call.principal.account_of(machine, call.path["account_id"], P.VIEW_ALL_ORDERS)
+    if conditional_id := conditionals.id_of(account, requested):
+        return Result(await conditionals.as_order(call.context, account, conditional_id))
     try:
         return Result(render.order_body(queries_state.by_client_id(account, requested, machine)))
     except Refused as refused:

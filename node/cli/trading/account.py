@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import Annotated, Any, Literal
 
 import typer
 
+from node.cli.numbers import decimal
 from node.cli.subcommands import (
     AccountOption,
     Limit,
@@ -207,6 +209,47 @@ def freeze(
 def unfreeze(client: SyncClient, account: AccountArgument, reason: Reason = "") -> Any:
     """Unfreeze an account."""
     return client.unfreeze_account(account, reason=reason)
+
+
+@subcommand(app)
+def limit(
+    client: SyncClient,
+    account: AccountArgument,
+    daily_loss: Annotated[
+        Decimal | None,
+        typer.Option("--daily-loss", metavar="YUAN", parser=decimal, help="Daily loss limit; 0 for none."),
+    ] = None,
+    total_lots: Annotated[
+        int | None, typer.Option("--total-lots", min=0, help="Most lots in all contracts together; 0 for no limit.")
+    ] = None,
+    products: Annotated[
+        str | None,
+        typer.Option("--products", metavar="LIST", help="Products that it may open, such as cu,rb; or all, or none."),
+    ] = None,
+    order_volume: Annotated[
+        int | None, typer.Option("--order-volume", min=0, help="Most lots in one order; 0 for the contract's limit.")
+    ] = None,
+    orders_alive: Annotated[
+        int | None, typer.Option("--orders-alive", min=0, help="Most live orders; 0 for the exchange's limit.")
+    ] = None,
+) -> Any:
+    """Set an account's rules and order limits. Those that you leave out stay."""
+    receipt = client.set_account_limits(
+        account,
+        orders_alive=orders_alive,
+        order_volume=order_volume,
+        daily_loss=daily_loss,
+        total_lots=total_lots,
+        allowed_products=_allowed_products(products),
+        all_products=True if products == "all" else None,
+    )
+    return receipt.limits
+
+
+def _allowed_products(text: str | None) -> list[str] | None:
+    if text is None or text == "all":
+        return None
+    return [] if text == "none" else [code.strip() for code in text.split(",")]
 
 
 @subcommand(app)

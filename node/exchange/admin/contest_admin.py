@@ -39,7 +39,7 @@ from node.exchange.commands import (
     SetContestStatus,
 )
 from node.exchange.events import ContestDeleted, EntrantAdded, EntrantRemoved, Event
-from node.exchange.funds import accounts, debts
+from node.exchange.funds import account_rules, accounts, debts, limit_changes
 from node.exchange.identity.logins import check_known, existing_user
 from node.exchange.identity.users import User
 from node.exchange.limits import quotas
@@ -214,6 +214,9 @@ def reset(state: State, command: ResetContest, raw: bytes, events: list[Event]) 
             continue
         new = _enter(state, contest, entrant.account.user, entrant.name, entrant.student_number, events)
         new.group = entrant.group
+        if entrant.account.rules is not None:
+            account_rules.assign(new.account, account_rules.values_of(entrant.account))
+            limit_changes.follow(state, new.account, events)
     contest_progress.clean_up(state, events)
     contest_halts.resume_market(state, contest, events)
 

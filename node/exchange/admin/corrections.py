@@ -318,6 +318,9 @@ def plan_call_off(state: State, command: CallOffLiquidation) -> LiquidationCalle
     running = state.liquidations.running.get(account.account_id)
     if running is None:
         raise Refused(rejects.CORRECTION_REFUSED, Message("no_liquidation_running", account_id=account.account_id))
+    if account.rules is not None and account.rules.is_locked:
+        message = Message("liquidation_needs_higher_limit", account_id=account.account_id)
+        raise Refused(rejects.CORRECTION_REFUSED, message)
     balance = account.marked_balance()
     if risk_monitor.level_of(state.risk, account.margin, balance) == risk_monitor.LIQUIDATION:
         raise Refused(

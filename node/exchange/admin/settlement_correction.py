@@ -27,7 +27,7 @@ from node.exchange.contracts.change_state import RESETTLING, RunningChange
 from node.exchange.contracts.instruments import Instrument, day_limits
 from node.exchange.events import AccountSettled, Event, SettlementCorrected, StatementCorrected
 from node.exchange.execution import auction, limit_priority
-from node.exchange.funds import debts, liquidation
+from node.exchange.funds import debts, liquidation, loss_limit
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import holds_lots
 from node.exchange.funds.margin import Charge
@@ -382,6 +382,7 @@ def follow_balance(state: State, account: Account, outcome: int, events: list[Ev
     debts.record_debt(state, account, debts.debt_at(state, account, account.balance()), events)
     if outcome == CALLED_OFF and account.liquidating:
         liquidation.call_off(state, state.liquidations.running[account.account_id], events)
+    loss_limit.follow_correction(state, account, events)
 
 
 def resettle(state: State, account: Account, own: list[StatementCorrected]) -> None:

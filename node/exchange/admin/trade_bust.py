@@ -20,7 +20,7 @@ from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import BarsCorrected, Event, FillReversed, TradeBusted
 from node.exchange.execution import trading
 from node.exchange.execution.orders import Order
-from node.exchange.funds import open_lots, risk_monitor
+from node.exchange.funds import loss_limit, open_lots, risk_monitor
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import PositionSide, ProductMargin
 from node.exchange.identity.logins import check_known
@@ -372,6 +372,7 @@ def _execute(state: State, command: BustTrade, planned: Plan, events: list[Event
         instrument.hour_volume -= volume
         instrument.hour_turnover_ticks -= price * volume
     instrument.open_interest = planned.event.open_interest
+    last_ticks = instrument.last_ticks
     instrument.day_open_ticks, instrument.day_high_ticks, instrument.day_low_ticks, instrument.last_ticks = prices
     market = _market_direction(command)
     if market and instrument.played is not None:
@@ -391,6 +392,12 @@ def _execute(state: State, command: BustTrade, planned: Plan, events: list[Event
         if isinstance(command, BustDetailedTrade):
             entry_order_id = command.buy_order_id if event.direction > 0 else command.sell_order_id
         brackets.follow_position(state, account, instrument, events, entry_order_id, volume)
+    for account, *_ in planned.reversals:
+        loss_limit.follow_correction(state, account, events)
+    if instrument.last_ticks != last_ticks:  # the wrong price may have locked other holders
+        for holder in instrument.holders.values():
+            if holder.rules is not None and holder.liquidating:
+                loss_limit.follow_correction(state, holder, events)
     if isinstance(command, BustDetailedTrade):
         unit = instrument.terms.tick_units
         bars = [

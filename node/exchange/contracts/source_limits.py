@@ -12,7 +12,8 @@ from node.exchange.events import ConditionalModified, Event, OrderModified
 from node.exchange.execution import limit_priority, private_orders
 from node.exchange.execution.orders import Order
 from node.exchange.state import State
-from node.exchange.stops import triggers
+from node.exchange.stops import records, triggers
+from node.exchange.types import ConditionalChange
 
 
 def move_order(state: State, order: Order, events: list[Event]) -> None:
@@ -51,6 +52,7 @@ def move_conditionals(state: State, instrument: Instrument, old_limits: tuple[in
         if old_lower <= price <= old_upper and direction * price > direction * limit:
             conditional.price_ticks = limit
             events.append(ConditionalModified(*conditional.ids))
+            records.add(conditional, ConditionalChange.MODIFIED, events)
 
 
 def _limit(instrument: Instrument, direction: int) -> int:

@@ -452,6 +452,8 @@ def check_opening(
         return margin, fee  # the reservation does not grow, so no check is needed
     if account.entrant is not None:
         account.entrant.check_opening(instrument)
+    if account.rules is not None:
+        account.rules.check_opening(account, instrument, volume - held_lots)
     lots = volume if side is None else side.today + side.his + side.opening - held_lots + volume
     most = instrument.terms.position_limit
     if account.position_limits:

@@ -28,11 +28,14 @@ from node.exchange.events import (
     LimitsSet,
 )
 from node.exchange.funds import (
+    account_rules,
     cash_flows,
     closed_accounts,
     debtor_orders,
     debts,
     duplicate_payments,
+    limit_changes,
+    loss_limit,
     restrictions,
     risk_monitor,
 )
@@ -92,6 +95,8 @@ def open_account(state: State, command: OpenAccount, raw: bytes, events: list[Ev
         restrictions.check_opener(user, command.by, restricted)
         account = create(state, user, command.account_name, command.account_type, events)
         restrictions.inherit(state, account, restricted, events)
+        if restrictions.has_limits(account):
+            limit_changes.follow(state, account, events)
         request.ref = account.account_id
 
 
@@ -230,10 +235,16 @@ def set_account_limits(state: State, command: SetAccountLimits, raw: bytes, even
     for field, value, most in bounds:
         if not 0 <= value <= most:
             raise Refused(rejects.BAD_ACCOUNT_PARAMETERS, state.rules.words.outside(field, value, 0, most))
+    if command.rules is not None:
+        limit_changes.check_rules(state, command.rules)
     account.orders_alive_max = command.orders_alive
     account.order_turnover_max = command.order_turnover_units
     account.order_volume_max = command.order_volume
     events.append(LimitsSet(account.account_id, ""))
+    if command.rules is not None:
+        loss_limit.follow_limit(state, account, command.rules.daily_loss_units, events)
+        account_rules.assign(account, command.rules)
+    limit_changes.follow(state, account, events)
 
 
 def set_position_limit(state: State, command: SetPositionLimit, raw: bytes, events: list[Event]) -> None:
@@ -293,7 +304,7 @@ def withdraw(state: State, command: Withdraw, raw: bytes, events: list[Event]) -
         free = _withdrawal_limit(state, account)
         balance = account.balance() - amount
         if amount > free or balance > ENCODABLE_MAX:
-            raise withdrawal_too_large(state, amount, free)
+            raise withdrawal_too_large(state, amount, free, account.withheld_profit())
         duplicate_payments.remember(state, account, command, request)
         account.pay_out(amount)
         state.external_units -= amount
@@ -301,9 +312,11 @@ def withdraw(state: State, command: Withdraw, raw: bytes, events: list[Event]) -
         _moved(state, account, kind, amount, balance, command.bank, command.remark, events)
 
 
-def withdrawal_too_large(state: State, amount: int, free: int) -> Refused:
+def withdrawal_too_large(state: State, amount: int, free: int, withheld: int = 0) -> Refused:
     words = state.rules.words
     message = Message("withdrawal_too_large", amount=words.money(amount), free=words.money(free))
+    if withheld and state.rules.names_withheld_profit:
+        message = Message("profit_withheld", message=message, withheld=words.money(withheld))
     return Refused(rejects.WITHDRAWAL_FAILED, message)
 
 

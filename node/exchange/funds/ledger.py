@@ -18,6 +18,7 @@ from node.exchange.types import MONEY_SCALE, FreezeKind, RiskLevel
 
 if TYPE_CHECKING:
     from node.exchange.admin.contests import Entrant
+    from node.exchange.funds.account_rules import AccountRules
     from node.exchange.stops.conditionals import Conditional
 
 FEN: Final = MONEY_SCALE // 100
@@ -54,8 +55,8 @@ class InsuranceFund:
 class LedgerChanges:
     """The accounts and positions that the latest log entry has changed, whatever its commands were.
 
-    This is not part of the state, and no trading rule reads it. From rules level 13, each of these accounts gets a
-    numbered `account_update`, so recording more or fewer accounts needs a new level.
+    This is not part of the state. From rules level 13, each of these accounts gets a numbered `account_update`, and
+    the risk monitor assesses those that have rules. Recording more or fewer accounts therefore needs a new level.
     """
 
     __slots__ = ("accounts", "positions", "was_covered")
@@ -164,6 +165,7 @@ class Account:
         "requests",
         "retired",
         "risk_level",
+        "rules",
         "statements",
         "sums",
         "user",
@@ -198,6 +200,7 @@ class Account:
         self.order_turnover_max = 0  # money units
         self.order_volume_max = 0  # lots
         self.position_limits: dict[str, int] = {}  # instrument_id -> lots per side
+        self.rules: AccountRules | None = None
         self.risk_level = int(RiskLevel.NORMAL)  # as last assessed by the monitor
         self.assessed_round = 0  # the last risk monitor round that assessed it
         self.liquidating = False  # a forced liquidation is running, so opening orders are rejected
@@ -437,6 +440,10 @@ class Account:
         """
         kept = max(0, self.close_profit) + max(0, profit) + (0 if self.fund.covered else self.withheld)
         return max(0, available - kept - self.order_fees())
+
+    def withheld_profit(self) -> int:
+        """Return the settled profit that cannot be withdrawn now, because debts exceed the insurance fund."""
+        return 0 if self.fund.covered else self.withheld
 
     def withdraw_quota_of(self, balance: int, profit: int) -> int:
         """Return the amount that clients are shown as withdrawable."""

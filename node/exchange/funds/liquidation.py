@@ -85,6 +85,7 @@ class Liquidation:
         "ended_ns",
         "everything",
         "is_carried_over",
+        "is_for_loss",
         "liquidation_id",
         "loss",
         "lots",
@@ -121,6 +122,7 @@ class Liquidation:
         self.retries = 0
         self.retry_ns = 0  # earliest time of the next retry; 0: no order placed yet
         self.is_carried_over = False  # it began before the last settlement, and has placed no order since
+        self.is_for_loss = False  # the account has reached its daily loss limit, so this one never gives up
 
 
 class Working:
@@ -325,6 +327,8 @@ def _step(state: State, liquidation: Liquidation, events: list[Event]) -> None:
             if not (is_last and _is_queued(state, liquidation)):  # giving up would lose its place
                 liquidation.retries += 1
             liquidation.retry_ns = 0
+        if liquidation.is_for_loss:
+            liquidation.retries = min(liquidation.retries, state.risk.liquidation_retries_max)
         if liquidation.retries <= state.risk.liquidation_retries_max:
             entered = _close(state, liquidation, effects)
     if effects:
@@ -354,6 +358,8 @@ def _over(state: State, liquidation: Liquidation) -> bool:
     below the configured threshold.
     """
     account = liquidation.account
+    if liquidation.is_for_loss and any(order.offset == OPEN for order in account.live.values()):
+        return False  # an auction accepts no cancels yet
     if not liquidation_plan.holds_lots(account):
         return True
     if liquidation.everything:

@@ -13,6 +13,7 @@ from typing import Final
 
 from node.exchange import rejects
 from node.exchange.events import AccountFrozen, Event
+from node.exchange.funds import account_rules
 from node.exchange.funds.ledger import Account
 from node.exchange.identity.users import User
 from node.exchange.limits.quotas import ADMIN
@@ -50,12 +51,15 @@ def check_deposit(restricted: list[Account]) -> None:
 
 
 def inherit(state: State, account: Account, restricted: list[Account], events: list[Event]) -> None:
-    """Give a new account every freeze and the lowest limits of the `restricted` accounts."""
+    """Give a new account every freeze, the lowest limits and the strictest rules of the `restricted` accounts."""
     for other in restricted:
         for name, limit in _lowered_order_limits(state, other):
             setattr(account, name, min(limit, getattr(account, name) or limit))
         for instrument_id, lots in _lowered_position_limits(state, other):
             account.position_limits[instrument_id] = min(lots, account.position_limits.get(instrument_id, lots))
+        if other.rules is not None:
+            rules = account_rules.strictest(account_rules.values_of(account), account_rules.values_of(other))
+            account_rules.assign(account, rules)
         if other.freeze:
             account.freeze |= other.freeze  # TRADING and WITHDRAW add up to FULL
             account.freeze_reason = other.freeze_reason
@@ -67,9 +71,14 @@ def inherit(state: State, account: Account, restricted: list[Account], events: l
 
 
 def is_restricted(state: State, account: Account) -> bool:
-    if account.freeze:
+    if account.freeze or account.rules is not None:
         return True
     return any(_lowered_order_limits(state, account)) or any(_lowered_position_limits(state, account))
+
+
+def has_limits(account: Account) -> bool:
+    """Return True if an account has order limits or rules of its own."""
+    return bool(account.rules or account.orders_alive_max or account.order_turnover_max or account.order_volume_max)
 
 
 def _lowered_order_limits(state: State, account: Account) -> Iterator[tuple[str, int]]:

@@ -8,7 +8,7 @@ replica. `WORK_PER_COMMAND` limits each command, and a cursor in the state recor
 An alert reports that an account entered a level, from below or above. The same level is not reported twice within
 `alert_interval_ns`. A suppressed change is checked again when the interval ends, so a lasting change is never lost.
 
-An account at the LIQUIDATION level is passed to `liquidation`.
+An account at the LIQUIDATION level is passed to `liquidation`, and one with rules to `loss_limit`.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from node.exchange.commands import SetRiskParameters
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import Event, RiskAlerted, RiskParametersSet
 from node.exchange.execution.risk import RiskParameters
-from node.exchange.funds import debts, liquidation
+from node.exchange.funds import debts, liquidation, loss_limit
 from node.exchange.funds.ledger import Account
 from node.exchange.levels.rules import FOURTEEN
 from node.exchange.rejects import Refused
@@ -119,6 +119,13 @@ def touch(state: State, account: Account) -> None:
     without a trade.
     """
     state.monitor.touched[account.account_id] = account
+
+
+def end_entry(state: State) -> None:
+    """Recheck the accounts with rules that a log entry has changed. Order fees and corrections need no trade."""
+    for account in state.sums.changes.accounts:
+        if account.rules is not None:
+            touch(state, account)
 
 
 def touch_holders(state: State, instrument: Instrument) -> None:
@@ -280,6 +287,10 @@ def _assess(state: State, account: Account, events: list[Event]) -> int:
     CPU cost of this call, counted in position valuations.
     """
     margin, cost = account.margin, len(account.positions)
+    if account.rules is not None:
+        count = len(events)
+        loss_limit.enforce(state, account, account.rules, events)
+        cost += len(account.positions) + START_COST * (len(events) - count)
     if margin or account.risk_level != NORMAL or state.rules.debts_bind:
         balance = account.balance()
         marked = balance if account.entrant is None else account.marked_balance()

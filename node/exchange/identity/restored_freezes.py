@@ -1,7 +1,8 @@
 """Reports the users and accounts that a restore has frozen, so that the history and the change feed get a row for each.
 
 A restore changes the snapshot and writes no log entry (`node.backup.revocations`). The first AdvanceClock commands of
-the restored exchange therefore produce the events, and cancel the orders that an account's freeze forbids.
+the restored exchange therefore produce the events, and cancel the orders that an account's freeze or rules
+forbid.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from typing import Final
 
 from node.exchange.admin import corrections
 from node.exchange.events import AccountFrozen, Event, UserStatusChanged
+from node.exchange.funds import limit_changes, restrictions
 from node.exchange.funds.ledger import Account
 from node.exchange.identity.users import User
 from node.exchange.state import State
@@ -44,7 +46,14 @@ def advance(state: State, events: list[Event]) -> None:
         account = state.accounts.get(name)
         if user is not None and user.status == UserStatus.FROZEN:
             events.append(UserStatusChanged(name, user.status, user.generation, user.status_reason))
-        elif account is not None and account.freeze:
-            events.append(AccountFrozen(name, account.freeze, account.allow_close, account.freeze_reason))
-            corrections.cancel_frozen(state, account, events)
+        elif account is not None:
+            _report(state, account, events)
     del state.restored_freezes[:done]
+
+
+def _report(state: State, account: Account, events: list[Event]) -> None:
+    if account.freeze:
+        events.append(AccountFrozen(account.account_id, account.freeze, account.allow_close, account.freeze_reason))
+        corrections.cancel_frozen(state, account, events)
+    if restrictions.has_limits(account):
+        limit_changes.follow(state, account, events)

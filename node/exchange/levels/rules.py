@@ -237,6 +237,9 @@ class Rules(NamedTuple):
     keeps_keys_by_customer: bool = False  # administrators' keys are kept in `administrator_keys`
     resumes_named_halt: bool = False  # ResumeMarket can name the halt that it ends
     restores_account_freezes: bool = False  # `restored_freezes` also lists accounts
+    has_account_rules: bool = False  # a loss limit, total lots and allowed products; the history has `notices`
+    records_conditionals: bool = False  # ConditionalRecorded, and so the history's table `conditionals`
+    names_withheld_profit: bool = False  # a rejected withdrawal says how much profit unpaid debts withhold
 
 
 ONE: Final = Rules(1, "0.1.0", (), close_takes=_closes_history, least_to_close=_as_to_open, words=AS_STORED)
@@ -372,6 +375,9 @@ SEVEN: Final = SIX._replace(
         "administrators can run classes and contests, with fixed capital and a leaderboard",
         "administrators can cancel orders, adjust cash, relist an instrument and call off a liquidation",
         "freezing an account or a user cancels the resting orders that the freeze forbids (they could still trade)",
+        "an account can have a daily loss limit, a limit of total lots and a list of allowed products",
+        "the history records conditional orders, margin calls, liquidations and changes of limits",
+        "a rejected withdrawal names the profit that unpaid debts withhold (it gave no reason)",
     ),
     words=AS_CODES,
     sequences_keys=True,
@@ -638,6 +644,9 @@ SIXTEEN: Final = FIFTEEN._replace(
     keeps_keys_by_customer=True,
     resumes_named_halt=True,
     restores_account_freezes=True,
+    has_account_rules=True,
+    records_conditionals=True,
+    names_withheld_profit=True,
     suspends_issued_keys=True,
     resets_end_keys=True,
     cursors_have_rights=True,

@@ -28,6 +28,7 @@ from node.exchange.execution.matching import Matcher
 from node.exchange.execution.orders import Order
 from node.exchange.execution.owner_index import OwnerIndex, UserOrders
 from node.exchange.execution.risk import RiskParameters
+from node.exchange.funds.account_rules import AccountRules
 from node.exchange.funds.closed_accounts import ClosedAccounts
 from node.exchange.funds.ledger import Account, AccountSums, InsuranceFund, LedgerChanges
 from node.exchange.funds.liquidation import Liquidation, Liquidations, Working
@@ -155,9 +156,11 @@ ACCOUNT: Final = Layout(
     stored="account_id account_name account_type created_ns closed freeze allow_close freeze_reason orders_alive_max "
     "order_turnover_max order_volume_max risk_level assessed_round liquidating pre_balance deposit withdraw "
     "close_profit commission margin frozen_margin frozen_fee debt withheld retired has_all_orders",
-    linked="user position_limits conditionals statements flows finished positions products client_orders requests fund",
+    linked="user position_limits conditionals statements flows finished positions products client_orders requests fund "
+    "rules",
     derived="orders live ended_conditionals entrant sums work",
 )
+ACCOUNT_RULES: Final = Layout(AccountRules, stored="daily_loss_units total_lots products is_locked")
 FUND: Final = Layout(InsuranceFund, stored="units covered", linked="debtors", derived="debts unpaid withheld")
 SUMS: Final = Layout(
     AccountSums,
@@ -214,7 +217,7 @@ ANNOUNCED: Final = Layout(Announced, stored="level alerted_ns")
 LIQUIDATION: Final = Layout(
     Liquidation,
     stored="liquidation_id reason by everything state started_ns ended_ns margin_before margin_after balance_before "
-    "balance_after lots loss steps retries retry_ns is_carried_over",
+    "balance_after lots loss steps retries retry_ns is_carried_over is_for_loss",
     linked="account order_ids working",
 )
 WORKING: Final = Layout(Working, stored="left", linked="liquidation")
@@ -309,6 +312,7 @@ LAYOUTS: Final[tuple[Layout[Any], ...]] = (
     OWN,
     LEVEL,
     ACCOUNT,
+    ACCOUNT_RULES,
     FUND,
     SUMS,
     CHANGES,

@@ -37,6 +37,7 @@ from node.exchange.snapshots.rows.section import (
 )
 from node.exchange.snapshots.snapshot_layouts import (
     ACCOUNT,
+    ACCOUNT_RULES,
     ANNOUNCED,
     ANNOUNCEMENT,
     ARMED,
@@ -129,6 +130,7 @@ SECTIONS: Final = (
         lambda account: account.position_limits.items(),
         lambda _, account, lots: account.position_limits.update(lots),
     ),
+    Section("account_rules", ("account_id", *ACCOUNT_RULES.stored), funds.rules_rows, funds.load_rules),
     collection_of_each(
         "statements",
         ("account_id", "statements"),

@@ -20,11 +20,11 @@ from node.exchange.limits.idempotency import IdempotentRequest
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
-from node.exchange.stops import bracket_prices, brackets, triggers
+from node.exchange.stops import bracket_prices, brackets, records, triggers
 from node.exchange.stops import conditional_queues as queues
 from node.exchange.stops.conditionals import Conditional
 from node.exchange.texts import check_length
-from node.exchange.types import Comparison, ConditionType, Offset, PriceType
+from node.exchange.types import Comparison, ConditionalChange, ConditionType, Offset, PriceType
 
 MALFORMED: Final = rejects.BAD_ORDER_PARAMETERS
 
@@ -183,6 +183,7 @@ def _add(
     for command in legs:
         leg = triggers.add_conditional(state, command, account, instrument, 0, events)
         leg.bracket_id, leg.entry_order_id, leg.volume = bracket_id, entry_order_id, lots
+        records.add(leg, ConditionalChange.PLACED, events)
         state.triggers.add_leg(leg)
         if lots:
             queues.watch(state, leg)

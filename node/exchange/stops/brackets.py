@@ -26,9 +26,10 @@ from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
 from node.exchange.stops import conditional_queues as queues
-from node.exchange.stops import reserved_lots
+from node.exchange.stops import records, reserved_lots
 from node.exchange.stops.conditionals import PENDING, Conditional
 from node.exchange.types import (
+    ConditionalChange,
     ConditionalState,
     ConditionType,
     Offset,
@@ -110,6 +111,7 @@ def resize(state: State, leg: Conditional, lots: int, events: list[Event]) -> No
         queues.watch(state, leg)
     leg.volume = lots
     events.append(ConditionalModified(leg.conditional_id, leg.account.account_id, leg.instrument.instrument_id))
+    records.add(leg, ConditionalChange.MODIFIED, events)
 
 
 def cancel(state: State, leg: Conditional, reason: Message, events: list[Event]) -> None:

@@ -7,7 +7,9 @@ from __future__ import annotations
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.events import ConditionalEnded, Event
 from node.exchange.state import State
+from node.exchange.stops import records
 from node.exchange.stops.conditionals import PRIVATE, Conditional, Watch
+from node.exchange.types import ConditionalChange
 
 
 def refresh_watched(state: State, instrument: Instrument) -> None:
@@ -102,3 +104,4 @@ def end(
             detail,
         )
     )
+    records.add(conditional, ConditionalChange.ENDED, events)

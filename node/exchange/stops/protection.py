@@ -26,10 +26,10 @@ from node.exchange.levels.shared_contests import backstop
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import State
-from node.exchange.stops import brackets, reserved_lots, stop_lots
+from node.exchange.stops import brackets, records, reserved_lots, stop_lots
 from node.exchange.stops import conditional_queues as queues
 from node.exchange.stops.conditionals import CLOSEALL, PRIVATE, Conditional
-from node.exchange.types import TEXT_MAX, ConditionalState, OrderSource
+from node.exchange.types import TEXT_MAX, ConditionalChange, ConditionalState, OrderSource
 
 RETRY_NS: Final = 1_000_000_000
 DOUBLINGS_MAX: Final = 3
@@ -63,6 +63,7 @@ def run(state: State, conditional: Conditional, events: list[Event]) -> None:
         stop_lots.rearm(state, conditional)
         queues.watch(state, conditional)
         events.append(ConditionalModified(*conditional.ids))
+        records.add(conditional, ConditionalChange.MODIFIED, events)
         return
     start = len(events)
     try:
@@ -112,6 +113,7 @@ def _follow_order(
     events.insert(start, BracketTriggered(*conditional.ids, conditional.condition, order.order_id, filled, left))
     if left:
         _keep(state, conditional, left, events)
+        records.add(conditional, ConditionalChange.ORDERED, events)
     else:
         _finish(state, conditional, events)
     if left < wanted:
@@ -310,6 +312,8 @@ def follow_queued(state: State, instrument_id: str, account_id: str, events: lis
             _finish(state, conditional, events)
             continue
         _keep(state, conditional, left, events)
+        if new:
+            records.add(conditional, ConditionalChange.ORDERED, events)
         if not order.left:
             queues.leave(state, conditional)
             state.triggers.fired[conditional.conditional_id] = conditional
@@ -352,6 +356,7 @@ def tell(state: State, conditional: Conditional, code: int, reason: Message, eve
     if code != conditional.code or (not code and detail != conditional.detail):
         conditional.code, conditional.detail = code, detail
         events.append(ConditionalWaiting(*conditional.ids, code, detail))
+        records.add(conditional, ConditionalChange.WAITING, events)
 
 
 def _ready(instrument: Instrument, direction: int) -> int:

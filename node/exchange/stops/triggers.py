@@ -52,7 +52,7 @@ from node.exchange.markets.pauses import is_paused, is_trading
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
-from node.exchange.stops import bracket_prices, brackets, protection, reserved_lots, stop_lots
+from node.exchange.stops import bracket_prices, brackets, protection, records, reserved_lots, stop_lots
 from node.exchange.stops import conditional_queues as queues
 from node.exchange.stops.conditional_queues import refresh_watched as refresh_watched
 from node.exchange.stops.conditionals import ABOVE, CLOSEALL, PENDING, placed
@@ -62,6 +62,7 @@ from node.exchange.types import (
     CONDITIONALS_ALIVE_PER_ACCOUNT_MAX,
     PRICE_TICKS_MAX,
     Comparison,
+    ConditionalChange,
     ConditionalState,
     ConditionType,
     InstrumentStatus,
@@ -107,6 +108,7 @@ def place_conditional(state: State, command: PlaceConditional, raw: bytes, event
             conditional.close_today_first = command.close_today_first
         stop_lots.record_volume(conditional)
         request.ref = str(conditional.conditional_id)
+        records.add(conditional, ConditionalChange.PLACED, events)
     _wait(state, conditional, events)
 
 
@@ -198,6 +200,8 @@ def check_conditional(state: State, command: PlaceConditional, account: Account)
         risk.check_rights(account, command.offset != OPEN)
     if command.offset == OPEN and account.user.debt:
         risk.refuse_debtor(account, instrument)
+    if command.offset == OPEN and account.rules is not None:
+        account.rules.check_instrument(account, instrument)
     return instrument
 
 
@@ -382,6 +386,7 @@ def modify_conditional(state: State, command: ModifyConditional, raw: bytes, eve
     else:
         state.triggers.expiries.drop(conditional.conditional_id)
     events.append(ConditionalModified(conditional.conditional_id, account.account_id, wanted.instrument_id))
+    records.add(conditional, ConditionalChange.MODIFIED, events)
     if moved and not conditional.dormant:
         protection.withdraw_order(state, conditional, queued_order_id, events)
         _wait(state, conditional, events)

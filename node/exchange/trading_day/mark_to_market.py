@@ -34,10 +34,11 @@ from node.exchange.events import (
     PositionSettled,
 )
 from node.exchange.execution.orders import Order
-from node.exchange.funds import clearing
+from node.exchange.funds import clearing, loss_limit
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import Position
 from node.exchange.state import State
+from node.exchange.stops import records
 from node.exchange.stops.conditionals import PENDING
 from node.exchange.types import (
     FINISHED_ORDERS_AGE_MAX_NS,
@@ -45,6 +46,7 @@ from node.exchange.types import (
     STATEMENTS_KEPT,
     TRANSFER_UNITS_MAX,
     CancelReason,
+    ConditionalChange,
     InstrumentStatus,
     Offset,
     TimeCondition,
@@ -130,6 +132,7 @@ def mark(state: State, account: Account, budget: Budget, events: list[Event]) ->
     if account.has_outdated_groups():
         account.share_margins()
     marked = Marked(account, account.position_profit())
+    loss_limit.begin_day(account, events)
     account.begin_day()
     state.fees_units += marked.commission
     budget.left -= len(account.positions) + len(account.live) // ORDERS_PER_STEP
@@ -189,6 +192,7 @@ def _roll_conditionals(account: Account, budget: Budget, events: list[Event]) ->
         if position is not None and position.side(-conditional.direction).today and instrument.status != EXPIRED:
             conditional.offset = int(Offset.CLOSE if instrument.splits_today else Offset.CLOSEYESTERDAY)
             events.append(ConditionalModified(conditional.conditional_id, account.account_id, instrument.instrument_id))
+            records.add(conditional, ConditionalChange.MODIFIED, events)
             budget.left -= 1
 
 

@@ -54,6 +54,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "account {account_id} has {count} open orders and has reached its limit; cancel some first",
         "账户 {account_id} 已有 {count} 笔挂单，达到上限，请先撤单",
     ),
+    "account_rules_need_upgrade": (
+        "daily_loss, total_lots and allowed_products need rules level 16, but the cluster has level {level}; run "
+        "`qaexchange upgrade`",
+        "账户规则需要第 16 级规则，当前为第 {level} 级，请运行 `qaexchange upgrade`",
+    ),
     "account_type_unknown": ("account_type {value} is not a known account type", "账户类型 {value} 无效"),
     "adjusted_balance_range": (
         "the balance would be {balance} yuan, but must stay between -{most} and {most}",
@@ -70,6 +75,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "all_needs_ioc": (
         "volume_condition ALL requires time_condition IOC, got {condition}",
         "成交量类型为 ALL 时，有效期类型须为 IOC，实际为 {condition}",
+    ),
+    "allowed_products_invalid": (
+        "allowed_products must have at most {most} products, each of 1 to {length} printable characters",
+        "允许的品种最多 {most} 个，每个为 1 至 {length} 个可打印字符",
     ),
     "amount_range": (
         "amount must be between {least} and {most} yuan, got {amount}",
@@ -159,6 +168,36 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
     "bracket_no_liquidity": (
         "the stop loss or take profit found no counterparty {count} times in a row; lots still open: {volume}",
         "连续 {count} 次没有对手盘，仍有 {volume} 手未平",
+    ),
+    "daily_loss_range": (
+        "daily_loss must be between 0 and {most} yuan, got {loss}",
+        "单日亏损限额须在 0 至 {most} 元之间，实际为 {loss}",
+    ),
+    "liquidation_for_loss": (
+        "daily loss limit",
+        "达到单日亏损限额",
+    ),
+    "liquidation_needs_higher_limit": (
+        "account {account_id} has reached its daily loss limit; raise or remove the limit to end this liquidation",
+        "账户 {account_id} 已达到单日亏损限额，提高或取消该限额即可终止强平",
+    ),
+    "loss_limit_reached": (
+        "account {account_id} has reached its daily loss limit of {limit} yuan, and today's loss is now {loss} yuan; "
+        "it can only close positions until the next settlement",
+        "账户 {account_id} 已达到单日亏损限额 {limit} 元，今日亏损现为 {loss} 元，下次结算前只能平仓",
+    ),
+    "no_products": (
+        "none",
+        "无",
+    ),
+    "product_not_allowed": (
+        "account {account_id} may not open positions in {product}; its allowed products are: {allowed}",
+        "账户 {account_id} 不能在 {product} 开仓，允许的品种：{allowed}",
+    ),
+    "profit_withheld": (
+        "{message}. {withheld} yuan of settled profit are withheld until other traders' debts are paid, or the "
+        "insurance fund covers them",
+        "{message}。另有 {withheld} 元已结算盈利暂不可取，须待其他交易者还清欠款或风险准备金足以覆盖",
     ),
     "stop_after_liquidation": ("the account is being liquidated", "账户正在强行平仓"),
     "stop_lots_reserved": (
@@ -1228,6 +1267,11 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
             "once instead"
         ),
         "用户 {user_id} 一个月内已注销 {count} 个会话，达到上限，请改为一次性注销全部会话",
+    ),
+    "total_lots_exceeded": (
+        "this order would add {volume} to the account's {lots} lots, including open orders; its limit of total lots "
+        "is {most}",
+        "账户持仓及开仓挂单共 {lots} 手，本委托将再增加 {volume} 手，总手数限额为 {most} 手",
     ),
     "totp_code_used": (
         "the one-time code is for time step {step}, but a code for step {last} was already used",

@@ -25,6 +25,9 @@ from tests.node.exchange.driver import BUY, OPEN, Driver, copper
 from tests.node.exchange.stream import run
 
 SINCE_LEVEL_7 = {
+    "account_rules_need_upgrade", "allowed_products_invalid", "daily_loss_range", "liquidation_for_loss",
+    "liquidation_needs_higher_limit", "loss_limit_reached", "no_products", "product_not_allowed", "profit_withheld",
+    "total_lots_exceeded",
     "change_running", "market_halted",
     "plain_text", "import_removals_full", "bust_closing_first", "payment_already_booked",
     "payment_equal_booked",

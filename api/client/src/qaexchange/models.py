@@ -11,6 +11,7 @@ from qaexchange.bodies import orders
 from qaexchange.bodies.accounts import Account as Account
 from qaexchange.bodies.accounts import AccountFees as AccountFees
 from qaexchange.bodies.accounts import AccountMargin as AccountMargin
+from qaexchange.bodies.accounts import AccountRules as AccountRules
 from qaexchange.bodies.accounts import Bank as Bank
 from qaexchange.bodies.accounts import Fees as Fees
 from qaexchange.bodies.accounts import InstrumentMargin as InstrumentMargin

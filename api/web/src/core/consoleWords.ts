@@ -119,6 +119,8 @@ const TEXTS = {
   closingBlocked: ['不可平仓', 'may not close'],
   mayClose: ['允许平仓', 'Allow closing positions'],
   zeroIsDefault: ['0 表示使用交易所默认值', '0 = exchange default'],
+  zeroIsNoLimit: ['0 表示不限', '0 = no limit'],
+  productsHint: ['如 cu, rb；all 表示全部，none 表示全部禁止', 'Such as cu, rb; or all, or none'],
   closeAccount: ['销户', 'Close account'],
   accountClosed: ['已销户', 'closed'],
   releaseLevel: ['解除强平', 'liquidation ends at'],

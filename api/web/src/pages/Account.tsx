@@ -9,6 +9,7 @@ import { remarkText } from '../core/remarks'
 import { account, accounts, funds, me, selectAccount, reload } from '../core/state'
 import { checkDeposit } from '../core/tables'
 import { language, t, type Word } from '../core/words'
+import { rulePairs } from '../parts/AccountRules'
 import { accountTitle, ownContests } from '../parts/ContestBar'
 import { moneyColumn } from '../parts/columns'
 import { Form, type Values } from '../parts/Form'
@@ -86,6 +87,7 @@ export default function Account() {
             profitPair('positionProfit', now.position_profit),
             ['fee', money(now.commission)],
             ['riskRatio', percent(now.risk), now.risk > 0.8 ? 'wrong' : ''],
+            ...rulePairs(read),
           ]}
         />
       )}

@@ -107,16 +107,17 @@ export function Bell() {
   )
 }
 
-/** Stays while the selected account has a margin call or is being liquidated. */
+/** Stays while the selected account has a margin call, is locked by its loss limit, or is being liquidated. */
 export function RiskBanner() {
   const account = useAccountRead()
   if (!account) return null
-  if (!account.liquidating && !MARGIN_CALL_LEVELS.includes(account.risk_level ?? '')) return null
+  const isLocked = account.rules?.loss_locked
+  if (!isLocked && !account.liquidating && !MARGIN_CALL_LEVELS.includes(account.risk_level ?? '')) return null
   const isInContest = ownContests.value?.some((one) => one.account_id === account.account_id) // it takes no deposits
   const marginCall = isInContest ? 'contestMarginCallBanner' : 'marginCallBanner'
   return (
     <p class="news high" id="risk" role="alert">
-      {t(account.liquidating ? 'liquidationBanner' : marginCall)}
+      {t(account.liquidating ? 'liquidationBanner' : isLocked ? 'lossLockBanner' : marginCall)}
     </p>
   )
 }

@@ -14,6 +14,7 @@ from node.exchange.snapshots.rows.execution import order_of_row, order_row
 from node.exchange.snapshots.rows.section import Rows, blocks, blocks_or_empty
 from node.exchange.snapshots.snapshot_layouts import (
     ACCOUNT,
+    ACCOUNT_RULES,
     ANNOUNCED,
     LIQUIDATION,
     POSITION,
@@ -41,6 +42,17 @@ def load_account(machine: Machine, row: list[Any]) -> None:
     machine.accounts[account.account_id] = account
     if not machine.rules.fair_shares:  # no account was ever evicted, so the last has the highest number
         machine.account_count = int(account.account_id.removeprefix("ACC_"))
+
+
+def rules_rows(machine: Machine) -> Rows:
+    for account in machine.accounts.values():
+        if account.rules is not None:
+            yield account.account_id, *ACCOUNT_RULES.values(account.rules)
+
+
+def load_rules(machine: Machine, row: list[Any]) -> None:
+    account_id, *stored = row
+    machine.accounts[account_id].rules = ACCOUNT_RULES.make(stored, 0, 0, None)
 
 
 def product_rows(machine: Machine) -> Rows:

@@ -145,10 +145,11 @@ async def test_a_freeze_never_loosens_an_earlier_one(node, office):
 async def test_omitted_limits_stay(office, at_once):
     path = f"/admin/accounts/{office.hers}/limits"
     await at_once("PUT", path, {"order_turnover": 900}, {"order_volume": 6})
+    no_rules = dict.fromkeys(("daily_loss", "total_lots", "allowed_products"))
     changed = await data(office.put(path, json={"orders_alive": 3}))
-    assert changed["limits"] == {"orders_alive": 3, "order_turnover": 900, "order_volume": 6}
+    assert changed["limits"] == {"orders_alive": 3, "order_turnover": 900, "order_volume": 6} | no_rules
     changed = await data(office.put(path, json={"order_turnover": 0, "order_volume": 0}))
-    assert changed["limits"] == {"orders_alive": 3, "order_turnover": None, "order_volume": None}
+    assert changed["limits"] == {"orders_alive": 3, "order_turnover": None, "order_volume": None} | no_rules
     assert (await data(office.get(f"/admin/accounts/{office.hers}")))["account_info"]["limits"] == changed["limits"]
 
 

@@ -22,6 +22,7 @@ from node.exchange.events import (
     AccountClosed,
     AccountFrozen,
     FundsMoved,
+    LimitsChanged,
     LimitsSet,
     OrderAccepted,
     RequestRepeated,
@@ -190,7 +191,10 @@ def test_an_invalid_freeze_kind_or_reason_is_rejected(driver, kind, reason):
 
 def test_account_limits_can_be_set_and_cleared(driver):
     account_id = driver.account()
-    assert driver.do(SetAccountLimits(account_id, 10, 5 * YUAN, 3)) == [LimitsSet(account_id, "")]
+    assert driver.do(SetAccountLimits(account_id, 10, 5 * YUAN, 3)) == [
+        LimitsSet(account_id, ""),
+        LimitsChanged(account_id, 10, 5 * YUAN, 3, 0, 0, None),
+    ]
     account = driver.machine.accounts[account_id]
     assert (account.orders_alive_max, account.order_turnover_max, account.order_volume_max) == (10, 5 * YUAN, 3)
     assert driver.do(SetPositionLimit(account_id, "cu2701", 7)) == [LimitsSet(account_id, "SHFE.cu2701")]

@@ -7,6 +7,7 @@ import pytest
 from node.exchange import commands, rejects
 from node.exchange.events import (
     ConditionalEnded,
+    ConditionalRecorded,
     Event,
     LiquidationEnded,
     LiquidationStarted,
@@ -309,9 +310,10 @@ def test_opening_then_closing_and_conditional_orders_are_cancelled_first() -> No
     events = market.let_pass(2)
     kinds = [type(event) for event in worked(events)]
     first = kinds.index(LiquidationStepped)
-    assert kinds[first : first + 5] == [
+    assert kinds[first : first + 6] == [
         LiquidationStepped,
         ConditionalEnded,
+        ConditionalRecorded,
         OrderCancelled,
         OrderCancelled,
         OrderAccepted,

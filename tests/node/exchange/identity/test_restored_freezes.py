@@ -63,3 +63,21 @@ def test_a_stopped_user_gets_no_order_back():
     catch_up(recording)
     user = recording.machine.users[user_id]
     assert (user.is_stopped, user.waiting_conditionals) == (True, 0)
+
+
+def test_later_rules_are_kept_and_cancel_the_orders_that_they_forbid():
+    driver = Driver(copper())
+    account_id = driver.account()
+    driver.do(commands.SetAccountLimits(account_id, 0, 0, rules=commands.RuleValues(7, 0, None)))
+    driver.place(account_id, BUY, 1, 7_000)
+    later = commands.SetAccountLimits(account_id, 0, 0, rules=commands.RuleValues(0, 3, []))
+    restored = Machine.restore(driver.machine.snapshot())
+    driver.do(later)
+    revocations = Revocations(restored)
+    revocations.observe_last_state(driver.machine)
+    revocations.finish()
+    driver.machine = Machine.restore(restored.snapshot())
+    driver.let_pass()
+    account = driver.machine.accounts[account_id]
+    assert (account.rules.daily_loss_units, account.rules.total_lots, account.rules.products) == (7, 3, [])
+    assert not account.live

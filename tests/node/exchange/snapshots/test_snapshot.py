@@ -30,6 +30,7 @@ Log = list[tuple[int, int, list[bytes]]]
 
 # Classes of node.exchange that are not part of the state: they live for one command, response or stream.
 NOT_STATE = {
+    "commands.RuleValues",
     "products.MonthChange",
     "generator_state.Scenario",
     "contests.Score", "contests.Standing", "equity_curve.Bust", "equity_curve.Holding", "equity_curve.Sample",

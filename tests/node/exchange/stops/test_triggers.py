@@ -12,6 +12,7 @@ from node.exchange.events import (
     ConditionalEnded,
     ConditionalModified,
     ConditionalPlaced,
+    ConditionalRecorded,
     Event,
     OrderAccepted,
     OrderCancelled,
@@ -140,7 +141,7 @@ def test_the_triggered_event_precedes_the_order_events() -> None:
     market.place(market.maker, SELL, 3, 7_020)
     market.wait_for(account, ABOVE, 7_010, volume=2, price=7_020)
     kinds = [type(event) for event in market.trade(7_010)]
-    assert kinds == [OrderAccepted, TradeExecuted, ConditionalEnded, OrderAccepted, TradeExecuted]
+    assert kinds == [OrderAccepted, TradeExecuted, ConditionalEnded, ConditionalRecorded, OrderAccepted, TradeExecuted]
 
 
 def test_every_trade_of_a_sweep_counts_not_only_the_last() -> None:

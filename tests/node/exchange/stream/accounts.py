@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 
 from node.exchange import commands
+from node.exchange.funds.account_rules import product_of
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 from tests.node.exchange.stream.orders import tradable
@@ -29,9 +30,8 @@ def about_accounts(rng: random.Random, machine: Machine, kind: type, account: Ac
     if kind is commands.FreezeAccount:
         return commands.FreezeAccount(account_id, rng.choice((0, 0, 0, 0, 0, 1, 2, 3)), rng.random() < 0.5)
     if kind is commands.SetAccountLimits:
-        return commands.SetAccountLimits(
-            account_id, rng.choice((0, 50)), rng.choice((0, 10**11)), rng.choice((0, 0, 0, 5))
-        )
+        limits = rng.choice((0, 50)), rng.choice((0, 10**11)), rng.choice((0, 0, 0, 5))
+        return commands.SetAccountLimits(account_id, *limits, rules=_rules(machine))
     if kind is commands.SetPositionLimit:
         return commands.SetPositionLimit(account_id, tradable(rng, machine).instrument_id, rng.choice((0, 0, 30)))
     if kind is commands.CloseAccount:
@@ -41,3 +41,11 @@ def about_accounts(rng: random.Random, machine: Machine, kind: type, account: Ac
         idle = [a for a in machine.accounts.values() if not a.live]
         return commands.BindAccount(rng.choice(idle).account_id if idle else account_id, user_id)
     return commands.OpenAccount(user_id, "more", rng.randint(0, 2), request_id)
+
+
+def _rules(machine: Machine) -> commands.RuleValues | None:
+    if not machine.rules.has_account_rules:
+        return None
+    rng = random.Random(machine.index)
+    products = rng.choice((None, None, None, [product_of(one) for one in machine.instruments.values()][::2]))
+    return commands.RuleValues(rng.choice((0, 0, 10**6, 10**8)), rng.choice((0, 0, 20)), products)

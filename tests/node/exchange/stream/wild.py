@@ -36,7 +36,7 @@ def wild_command(rng: random.Random) -> commands.Command:
     kind = rng.choice(tuple(HANDLERS))
     if kind is commands.RaiseRules:  # the leader proposes only levels that it supports
         return commands.RaiseRules(rng.choice([level for level in WILD if level <= NEWEST.level]), rng.choice(TEXTS))
-    if issubclass(kind, commands.PaymentCondition | commands.HaltCondition):  # older levels have no condition
+    if issubclass(kind, commands.PaymentCondition | commands.HaltCondition | commands.RulesChange):  # a newer field
         return kind(*(wild_value(rng, hint) for hint in types_of(kind)[:-1]))
     return kind(*(wild_value(rng, hint) for hint in types_of(kind)))
 

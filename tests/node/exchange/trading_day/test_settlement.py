@@ -658,7 +658,7 @@ def test_an_expired_instrument_frees_its_code() -> None:
 
 def test_conditional_orders_of_an_expired_instrument_end_with_it() -> None:
     there = market(copper(expiry_day=MONDAY))
-    (placed,) = there.exchange.do(commands.PlaceConditional(there.long, "cu2701", BUY, 0, 1, 0, 7_100, 2, 0, 7_050))
+    placed, _ = there.exchange.do(commands.PlaceConditional(there.long, "cu2701", BUY, 0, 1, 0, 7_100, 2, 0, 7_050))
     events = there.exchange.settle()
     assert [(e.conditional_id, e.order_id) for e in of(ConditionalEnded, events)] == [(placed.conditional_id, 0)]
 

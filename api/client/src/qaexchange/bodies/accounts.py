@@ -7,6 +7,19 @@ from decimal import Decimal
 import msgspec
 
 
+class AccountRules(msgspec.Struct):
+    """The rules that an administrator has set for an account, and the room that they leave."""
+
+    daily_loss: Decimal | None  # the yuan that it may lose in a trading day; null if there is no limit
+    loss_today: Decimal  # the loss since the last settlement, with fees; a profit is negative
+    loss_room: Decimal | None  # the yuan that it may still lose today
+    loss_locked: bool  # it has reached the limit, and opens nothing until the next settlement
+    total_lots: int | None  # the most long plus short lots in all contracts; null if there is no limit
+    lots_used: int  # its lots, with those of resting opening orders
+    lots_room: int | None  # the lots that it may still open
+    allowed_products: list[str] | None  # the products in which it may open positions; null allows all
+
+
 class Account(msgspec.Struct, gc=False):
     """An account's funds, in its currency. RULES.md defines the fields under "funds"."""
 
@@ -36,6 +49,9 @@ class Account(msgspec.Struct, gc=False):
     # normal, elevated, high, critical or liquidation, as last assessed; high and above are margin calls
     risk_level: str | None = None
     liquidating: bool | None = None  # a forced liquidation is running
+    # settled profit that cannot be withdrawn while other traders' debts exceed the insurance fund; null in pushes
+    withheld_profit: Decimal | None = None
+    rules: AccountRules | None = None  # null if it has none, and in pushes
 
 
 class AccountList(msgspec.Struct):

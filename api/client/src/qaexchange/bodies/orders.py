@@ -80,7 +80,8 @@ class Order(msgspec.Struct, gc=False):
     # the fewest lots that had to trade on arrival; null, like `post_only`, if read from the history
     min_volume: int | None
     post_only: bool | None = None  # it is cancelled if it would trade on arrival
-    status: str = ""  # Accepted, PartiallyFilled, Filled, Cancelled or Expired
+    # Accepted, PartiallyFilled, Filled, Cancelled or Expired; for a stop found by its client id, also Pending or Failed
+    status: str = ""
     cancel_reason: str | None = None
     insert_time_ns: int = 0
     update_time_ns: int = 0

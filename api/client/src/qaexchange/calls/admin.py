@@ -256,8 +256,15 @@ class AdminCalls:
         orders_alive: int | None = None,
         order_turnover: m.Amount | None = None,
         order_volume: int | None = None,
+        daily_loss: m.Amount | None = None,
+        total_lots: int | None = None,
+        allowed_products: list[str] | None = None,
+        all_products: bool | None = None,
     ) -> o.LimitsReceipt:
-        """Change the given order limits of an account. A value of 0 selects the exchange default."""
+        """Change the given order limits and rules of an account. A value of 0 selects the exchange default.
+
+        `allowed_products=[]` allows no product, and `all_products=True` removes that rule.
+        """
 
     @write("POST", "/admin/deposit")
     def deposit_for(

@@ -9,6 +9,7 @@ import { call } from '../../core/session'
 import { hasPermission } from '../../core/state'
 import { checkDeposit } from '../../core/tables'
 import { t, type Word } from '../../core/words'
+import { rulePairs } from '../../parts/AccountRules'
 import { moneyColumn } from '../../parts/columns'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
@@ -46,7 +47,24 @@ const limitFields = ({ limits }: AccountRow): Field[] => [
     hint: t('zeroIsDefault'),
   },
   { name: 'order_volume', label: 'maxOrderSize', type: 'number', value: limits.order_volume ?? 0 },
+  { name: 'daily_loss', label: 'dailyLoss', type: 'number', value: limits.daily_loss ?? 0, hint: t('zeroIsNoLimit') },
+  { name: 'total_lots', label: 'totalLots', type: 'number', value: limits.total_lots ?? 0, hint: t('zeroIsNoLimit') },
+  {
+    name: 'allowed_products',
+    label: 'allowedProducts',
+    value: limits.allowed_products ? limits.allowed_products.join(', ') || 'none' : 'all',
+    hint: t('productsHint'),
+  },
 ]
+
+/** Convert the changed fields of the limits' form to their request. */
+function limitChanges({ allowed_products: text, ...others }: Record<string, unknown>) {
+  if (text === undefined) return others
+  const codes = String(text).match(/[^\s,，]+/g) ?? []
+  const word = codes.join().toLowerCase()
+  if (word === 'all') return { ...others, all_products: true }
+  return { ...others, allowed_products: word === 'none' ? [] : codes }
+}
 
 export default function Accounts({ path }: { path: string[] }) {
   return path[0] ? <One key={path[0]} id={path[0]} /> : <All />
@@ -160,7 +178,8 @@ function One({ id }: { id: string }) {
     return `${resultText(result)}: ${exactMoney(amount)}`
   }
   const readAgain = async () => (await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)).account_info
-  const saveLimits = ({ changes }: Edit<AccountRow>) => send('PUT', `/admin/accounts/${id}/limits`)(changes)
+  const saveLimits = ({ changes }: Edit<AccountRow>) =>
+    send('PUT', `/admin/accounts/${id}/limits`)(limitChanges(changes) as Values)
   const allowed = VIEWS.filter(
     ([name, , ...permissions]) => hasPermission(...permissions) && (name !== 'manage' || one.status !== 'closed'),
   )
@@ -192,6 +211,7 @@ function One({ id }: { id: string }) {
             ['available', money(one.available)],
             ['margin', money(one.margin)],
             ['withdrawable', exactMoney(one.withdraw_quota)],
+            ...rulePairs(one),
             ['riskRatio', percent(one.risk_ratio), one.risk_level],
             ['fee', money(one.commission)],
             ['workingOrders', data.orders_total],

@@ -20,6 +20,9 @@ class AccountLimits(msgspec.Struct):
     orders_alive: int | None  # the most live orders
     order_turnover: Decimal | None  # the most yuan that one order may be worth
     order_volume: int | None  # the most lots in one order
+    daily_loss: Decimal | None = None  # the yuan that the account may lose in a trading day
+    total_lots: int | None = None  # the most long plus short lots in all contracts
+    allowed_products: list[str] | None = None  # the products in which it may open positions; null allows all
 
 
 class AccountRow(Account, kw_only=True):
