@@ -33,6 +33,11 @@ def check_shipped_log(source: Source, later: LaterData, has_point: bool) -> None
         is_reported = bool(later.config.backup.to) and not later.has_store
         if problem and not is_reported:
             later.problems.append(problem)
+    elif problem and later.backups:  # the store is readable, and a lost log looks the same as an empty one
+        raise BackupError(
+            f"{problem}. If its directory `log` was moved or not copied, put it back. If the exchange was idle after "
+            f"entry {source.last}, or its log is lost, use `--until {source.last}`"
+        )
     elif problem:
         raise BackupError(
             f"{'; '.join([problem, *later.problems])}. To restore that log too, check [backup] in {later.config.path}, "
@@ -57,5 +62,7 @@ def _missing_log(source: Source, later: LaterData) -> str:
         is_missing = bool(settings.to and settings.log_every_seconds) and not (later.segments or later.backups)
     if not is_missing:
         return ""
+    if later.backups:
+        return f"{settings.to} has backups of the exchange in {source.path.name}, but no shipped log"
     reason = f"{settings.to} shows none of it" if settings.to else f"{later.config.path} names no backup store"
     return f"the exchange in {source.path.name} shipped its log, but {reason}"

@@ -151,3 +151,15 @@ async def test_an_account_that_stays_frozen_loses_its_resting_orders(config, com
     (events,) = machine.apply(point + 1, machine.real_ns + 1, [encode_command(commands.AdvanceClock())])
     assert of(AccountFrozen, events) and not machine.accounts[name].live
     invariants.check(machine)
+
+
+async def test_a_store_without_segments_is_not_called_unreadable(config, command, tmp_path, monkeypatch):
+    """An exchange that has been idle since its first backup has shipped nothing."""
+    monkeypatch.setattr(log_archive, "Manifest", partial(Manifest, ships_log=True))
+    log = Log(config)
+    log.back_up(log.last)
+
+    status, reported = await command("restore", "--to", tmp_path / "new")
+    assert status == 1 and "readable" not in reported
+    assert f"If the exchange was idle after entry {log.last}, or its log is lost, use `--until {log.last}`" in reported
+    assert (await command("restore", "--until", log.last, "--to", tmp_path / "new"))[0] == 0
