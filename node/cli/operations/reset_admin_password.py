@@ -49,7 +49,7 @@ def run(path: Path | None, name: str, *, end_second_factor: bool = False) -> Non
                 f"{error.message}; check that {config.jwt_keys_path} belongs to the running cluster"
             ) from error
     kept = credentials.save_login(config, login.username, login.token)
-    typer.echo(f"{login.username} has a new password, and that user's earlier sessions and API keys are revoked.")
+    typer.echo(f"{login.username} has a new password, and that user's earlier sessions are revoked.")
     for line in _details(login):
         typer.echo(line)
     typer.echo(f"You are logged in; the login is saved in {kept}.")
