@@ -14,7 +14,7 @@ from tests.api.mirrors.views import CHARTED, CONTRACTS, Mirror, levels, trade_ke
 AT_LAST_PRICE = re.compile("(position|float)_profit|balance$|available|withdraw_quota|risk_ratio|last_price")
 ONLY_IN_READS = {
     "trade": ("busted", "close_profit_by_trade", "source"),
-    "funds": ("risk_level", "liquidating"),
+    "funds": ("risk_level", "liquidating", "withheld_profit", "rules"),
 }
 
 

@@ -1,9 +1,8 @@
 /** An account's rules and the room that they leave, for the trader's pages and the console. */
 import type { Account } from '../core/api'
 import { exactMoney, money } from '../core/format'
-import { t, type Word } from '../core/words'
-
-type Pair = [Word, string, string?]
+import { t } from '../core/words'
+import type { Pair } from './Layout'
 
 /** Return the figures of the rules that an account has, and its withheld profit if it has any. */
 export function rulePairs(account?: Pick<Account, 'rules' | 'withheld_profit'>): Pair[] {
