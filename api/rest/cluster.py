@@ -498,10 +498,9 @@ async def stream_log(call: Call) -> Result:
     does not count as a backup.
     """
     context = call.context
-    what = f"the log of {context.node} for user {call.principal.user_id}"
-    _note(call, "log download", context.node)
+    call.services.audit_trail.note_repeated(_record(call, "log download", context.node))
     name = f"{context.cluster}-{context.node}-log.tar"
-    return Result(None, stream=Stream(context.backups.streams.open_log(call.query.first), TAR, name, what))
+    return Result(None, stream=Stream(context.backups.streams.open_log(call.query.first), TAR, name, what=""))
 
 
 ROUTES: Final[tuple[Route, ...]] = (

@@ -276,3 +276,21 @@ async def test_the_log_can_be_read_from_any_entry_and_counts_as_no_backup(cluste
         assert (await http.post("/admin/cluster/log", params={"first": -1})).status_code == 400
     assert leader.context.backups.streams.newest_ns is None
     assert held(leader) == []
+
+
+async def test_following_the_log_fills_neither_the_audit_trail_nor_a_nodes_output(cluster, caplog):
+    leader = await cluster.leader()
+    admin, _ = await leader.add_trader("root", role=Role.ADMIN)
+    follower = next(node for node in cluster.nodes.values() if node is not leader)
+    await until(lambda: admin in follower.context.machine.users)
+    caplog.set_level("INFO", "api")
+    for node in (leader, follower):
+        async with client(node, admin) as http:
+            for first in (0, 1, 2, 2):
+                assert (await http.post("/admin/cluster/log", params={"first": first})).status_code == 200
+    await leader.add_trader("later")  # the audit records precede this command
+    async with client(leader, admin) as http:
+        logs = (await http.get(f"/admin/audit/logs?user_id={admin}")).json()["data"]["logs"]
+    assert [one["subject"] for one in logs if one["action"] == "log download"] == [leader.name]
+    assert caplog.text.count(f"log download {follower.name}") == 1
+    assert "streamed completely" not in caplog.text
