@@ -12,7 +12,7 @@ from node.host.status.cluster_status import NodeView, Overview, config_warnings,
 from node.host.status.distances import slowdowns
 from node.host.status.node_problems import problems_of
 from node.ops.doctor.findings import Area, Finding
-from node.ops.install import replaced_config, systemd_unit
+from node.ops.install import systemd_unit
 
 # `doctor` checks these itself too. With the same area, both findings merge into one.
 _AREAS: Final[dict[str, Area]] = {"api_certificate": "secrets", "fix_closed": "ports", "ctp_closed": "ports"}
@@ -93,9 +93,8 @@ def _missing_blocklists(overview: Overview) -> Iterator[Finding]:
 
 def _missing_backups(config: ClusterConfig, overview: Overview) -> Iterator[Finding]:
     """Warn of a deployed cluster in which no node makes backups, unless its operator has chosen that."""
-    has_chosen = config.declines_backups or replaced_config.is_replaced_at_start()  # the chart demands a choice
     is_deployed = not config.is_local or config.tls.clients == "tls"
-    if is_deployed and not has_chosen and all(view.backups is None for view in overview.views):
+    if is_deployed and not config.declines_backups and all(view.backups is None for view in overview.views):
         text = (
             "no node makes backups; schedule them with `qaexchange backup schedule --to DIR`, and send the change to "
             "the nodes. If you want none, use `--to none`"

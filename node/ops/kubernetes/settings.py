@@ -33,8 +33,6 @@ def write(path: Path, base: str, release: Release) -> ClusterConfig:
     """Write the merged settings to `path`, and load them. Raises ConfigError with every invalid setting."""
     _check_nodes(config_of(path, base, {}), release)
     tables = _merged(tomllib.loads(base, parse_float=Decimal), _without_nulls(release.config))
-    if _chosen_store(release) == NO_BACKUPS:
-        tables["backup"]["to"] = ""
     tls = tables.setdefault("tls", {})
     if isinstance(tls, dict) and isinstance(names := tls.get("names", []), list):
         tls["names"] = names + [name for name in release.public_names if name not in names]

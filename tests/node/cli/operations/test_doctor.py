@@ -399,6 +399,9 @@ def test_a_deployed_cluster_without_backups_is_reported_unless_none_are_wanted(t
     monkeypatch.chdir(tmp_path)
     assert main(["init", "--hosts", "127.0.0.1,127.0.0.2,127.0.0.3"]) == 0
     assert is_reported(overview(LEADER, "down", "down"))
+    with monkeypatch.context() as in_a_pod:
+        in_a_pod.setenv("QAEXCHANGE_REPLACE", "yes")
+        assert is_reported(overview(LEADER, "down", "down"))
     assert not is_reported(overview(replace(LEADER, backups=ScheduledBackups()), "down", "down"))
     assert main(["backup", "schedule", "--to", "none"]) == 0
     assert not is_reported(overview(LEADER, "down", "down"))

@@ -234,3 +234,10 @@ def test_an_existing_exchange_needs_no_store_and_may_keep_but_not_choose_a_direc
     public["cluster.toml"] = with_table(public["cluster.toml"], "backup", {"to": "/backups"})
     run(server, config={"backup": {"to": "/backups"}})
     assert settings(server)["backup"]["to"] == "/backups"
+
+
+@pytest.mark.parametrize(("values", "has_chosen"), [(QUICK, True), ({}, False)])
+def test_the_nodes_know_whether_their_operator_chose_to_have_no_backups(server, values, has_chosen):
+    run(server, config=values)
+    config = config_of(Path("cluster.toml"), bundle(server)["cluster.toml"].decode(), {})
+    assert (config.backup.to, config.declines_backups) == ("", has_chosen)
