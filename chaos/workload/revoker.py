@@ -103,8 +103,11 @@ class Revoker:
     async def _log_in(self, name: str) -> None:
         async with TrioClient(self._urls, ssl_context=self._trust) as client:
             login = await client.login(self._username, self._login_key)
-            session_id = next(session.session_id for session in await client.sessions() if session.current)
-        self._valid.append(_Credential(name, login.token, partial(self._user.revoke_session, session_id)))
+            sessions = await client.sessions()
+        for session in sessions:
+            if session.current:  # none is, if the cluster has not recorded the login or has lost it
+                revoke = partial(self._user.revoke_session, session.session_id)
+                self._valid.append(_Credential(name, login.token, revoke))
 
     async def _create_key(self, name: str) -> None:
         try:

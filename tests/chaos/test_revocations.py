@@ -1,11 +1,13 @@
 """A run fails if a revoked key or login acts, and claims that guarantee only if a new leader could have let it."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
 from chaos.checkers.revocations import Revocations
 from chaos.records.history import LateWrite, LateWriteAccepted, Revoked, Seen
+from chaos.workload.revoker import Revoker
 from node.exchange.commands import CancelAll
 from node.exchange.events import CommandRejected
 from tests.chaos.test_coverage import counts, entry
@@ -56,3 +58,14 @@ def leads(at_s, applied_index, term=2, node="n2"):
 )
 def test_only_a_leader_that_still_knew_the_credential_counts_as_a_test(before, after, count):
     assert counts([REVOKED, before, WRITE, *after])["revocation"] == count
+
+
+async def test_a_login_that_the_cluster_does_not_list_is_skipped(monkeypatch):
+    client = AsyncMock()
+    client.__aenter__.return_value.sessions.return_value = []
+    monkeypatch.setattr("chaos.workload.revoker.TrioClient", lambda *_, **__: client)
+    history = MagicMock()
+    revoker = Revoker(AsyncMock(), "", ["http://n1"], history, None)
+    await revoker.issue()
+    await revoker.revoke()
+    assert [call.args[0].credential for call in history.write.call_args_list] == ["key 1"]
