@@ -8,16 +8,23 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from node.host.config.loader import Address, ClusterConfig, NodeConfig
-from node.host.status.cluster_status import MemberView, NodeView, Overview, look_once
+from node.host.errors import ConfigError
+from node.host.status.cluster_status import MemberView, NodeView, Overview, look_once, problems
 from node.server.tasks.health.shared_settings import checksums
 
 LOOK_TIMEOUT_S: Final = 10.0
 
 
 def running_config(config: ClusterConfig) -> ClusterConfig:
-    """Return the configuration with the cluster's own members, and its rules for registration and deposits. Blocks."""
+    """Return the configuration with the cluster's own members, and its rules for registration and deposits. Blocks.
+
+    Raises ConfigError if no node confirms the cluster's name, or if another cluster answers at a member's address.
+    """
     config = with_members(config, look_once(config, LOOK_TIMEOUT_S))
-    return with_settings(config, look_once(config, LOOK_TIMEOUT_S).views)
+    overview = look_once(config, LOOK_TIMEOUT_S)
+    if not overview.views or any(result.is_of_another_cluster for result in overview.results):
+        raise ConfigError(f"cannot test the cluster {config.id}, so nothing was done: {problems(overview.results)}")
+    return with_settings(config, overview.views)
 
 
 def with_members(config: ClusterConfig, overview: Overview) -> ClusterConfig:
@@ -47,7 +54,7 @@ def with_settings(config: ClusterConfig, views: Sequence[NodeView]) -> ClusterCo
     allowed = checksums(permissive, config.backup, 0)
 
     def is_allowed(key: str) -> bool:
-        return bool(views) and all(view.settings.get(key) == allowed[key] for view in views)
+        return all(view.settings.get(key) == allowed[key] for view in views)
 
     return _with_access(
         config,

@@ -114,7 +114,7 @@ def _verify(path: Path) -> _Piece:
 
 
 class LogDownloader:
-    """Call `update` before the clients start, keep `run` running, and call `finish` once the nodes have caught up."""
+    """Call `start` before the clients start, keep `run` running, and call `finish` once the nodes have caught up."""
 
     def __init__(self, nodes: list[NodeConfig], token: str, trust: ssl.SSLContext | None, to: Path) -> None:
         self._to = to
@@ -131,10 +131,18 @@ class LogDownloader:
         shutil.rmtree(self._to / UNFINISHED, ignore_errors=True)
         await self._http.aclose()
 
-    async def update(self) -> None:
+    async def start(self) -> list[str]:
+        """Download each log for the first time. Return the reason for each node that did not send it."""
+        reasons = []
+
+        async def download(name: str) -> None:
+            if problem := await _try_update(self._logs[name]):
+                reasons.append(f"cannot read the log of {name}: {problem}")
+
         async with trio.open_nursery() as nursery:
-            for log in self._logs.values():
-                nursery.start_soon(_try_update, log)
+            for name in self._logs:
+                nursery.start_soon(download, name)
+        return sorted(reasons)
 
     async def run(self) -> None:
         async def follow(log: NodeLog) -> None:

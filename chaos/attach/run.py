@@ -7,6 +7,7 @@ import signal
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from pathlib import Path
+from typing import Final
 
 import trio
 from msgspec.structs import replace
@@ -26,6 +27,8 @@ from node.host.config.loader import ClusterConfig
 from node.host.security import client_tls
 from node.host.status.cluster_status import NodeView, StatusPoller
 from qaexchange import TrioClient
+
+NEEDS_ADMIN: Final = "logs on other machines need an administrator; add --as admin"
 
 
 async def run_on_cluster(
@@ -143,13 +146,15 @@ async def _trading(
         for reason in await logs.finish():
             history.write(Unchecked(history.now(), reason))
         if remote and not admin_token:
-            history.write(Unchecked(history.now(), "logs on other machines need an administrator; add --as admin"))
+            history.write(Unchecked(history.now(), NEEDS_ADMIN))
 
     urls = [node.api_url for node in config.nodes]
     async with aclosing(logs), TrioClient(urls, timeout_s=60, ssl_context=trust) as admin:
         if admin_token:
             admin.use_token(admin_token)
-        await logs.update()
+        missing = await logs.start() if admin_token else [NEEDS_ADMIN for _ in remote]
+        if len(missing) == len(config.nodes):
+            raise NotInjected(f"a run without a log cannot pass, so none began: {'; '.join(dict.fromkeys(missing))}")
         attached = Attached(admin if admin_token else None, logs.run, finish)
         async with traffic(config, urls, to, seed, size, watched, attached) as running:
             for reason in _missing_clients(config, size):

@@ -10,8 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
 import trio
+from msgspec.structs import replace
 from rich.console import Console
 
 from chaos import campaign
@@ -20,6 +22,8 @@ from chaos.attach.commands import Commands, save_heal_script
 from chaos.attach.effects import LOOKS_MIN, Effect
 from chaos.attach.faults import Injector
 from chaos.attach.file import CommandFault, load
+from chaos.attach.logs import DownloadFailed, NodeLog
+from chaos.attach.run import run_on_cluster
 from chaos.records import directory
 from chaos.results.guarantees import GUARANTEES
 from chaos.results.guarantees import tested as rows_of
@@ -73,9 +77,51 @@ def test_a_shipped_file_is_valid_and_only_for_attach(name):
         files.load(path, has_program=False)
 
 
+def answering(monkeypatch, cluster_ids):
+    """Let each node answer as a member of the given cluster, or not at all."""
+
+    def get_from_all(_config, nodes, *_):
+        responses = dict.fromkeys((node.name for node in nodes), (0, b"", "not running"))
+        for view, cluster_id in zip(overview().views, cluster_ids, strict=False):
+            body = msgspec.json.encode({"data": replace(view, cluster_id=cluster_id, members=())})
+            responses[view.node] = (200, body, "")
+        return responses
+
+    monkeypatch.setattr("node.host.status.cluster_status.get_from_all", get_from_all)
+
+
+@pytest.mark.parametrize(
+    ("answers", "message"),
+    [
+        (["live"] * 3, "belongs to another cluster, 'live'"),
+        (["ours", "ours", "live"], "belongs to another cluster, 'live'"),
+        ([], "not running"),
+    ],
+)
+def test_a_confirmation_does_not_fit_another_cluster_at_the_same_addresses(
+    tmp_path, monkeypatch, capsys, answers, message
+):
+    config = LocalCluster.temporary(tmp_path / "cluster").config
+    answering(monkeypatch, [config.id if answer == "ours" else answer for answer in answers])
+    monkeypatch.setattr("chaos.cli._admin_token", lambda *_: pytest.fail("a login began"))
+    assert main(["chaos", "attach", "--config", str(config.path), "--confirm", config.id]) == 2
+    assert message in capsys.readouterr().err
+
+
+async def test_nothing_is_traded_if_no_log_can_be_read(tmp_path, monkeypatch):
+    config = LocalCluster.temporary(tmp_path / "cluster").config
+    monkeypatch.setattr(StatusPoller, "look", AsyncMock(return_value=Overview(())))
+    monkeypatch.setattr(NodeLog, "update", AsyncMock(side_effect=DownloadFailed("it is too old")))
+    monkeypatch.setattr("chaos.attach.run.traffic", lambda *_: pytest.fail("the clients started"))
+    for token, reason in (("", "add --as admin"), ("token", "cannot read the log of n1: it is too old")):
+        run = await run_on_cluster(config, 1, 1, tmp_path / f"run{token}", None, token)
+        assert reason in run.broken
+
+
 @pytest.mark.parametrize(("words", "message"), [([], "add --confirm"), (["--confirm", "other"], "not 'other'")])
 def test_nothing_is_done_without_the_name_of_the_cluster(tmp_path, monkeypatch, capsys, words, message):
     config = LocalCluster.temporary(tmp_path / "cluster").config
+    answering(monkeypatch, [config.id])
     (tmp_path / "faults.toml").write_text(PAIR)
     monkeypatch.setattr(campaign, "attach", lambda *_: pytest.fail("the run began"))
     assert main(["chaos", "attach", str(tmp_path / "faults.toml"), "--config", str(config.path), *words]) == 2
@@ -84,6 +130,7 @@ def test_nothing_is_done_without_the_name_of_the_cluster(tmp_path, monkeypatch, 
 
 def test_closed_registration_needs_the_name_also_without_a_file(tmp_path, monkeypatch, capsys):
     config = LocalCluster.temporary(tmp_path / "cluster", api={"open_registration": False}).config
+    answering(monkeypatch, [config.id])
     monkeypatch.setattr(campaign, "attach", lambda *_: pytest.fail("the run began"))
     assert main(["chaos", "attach", "--config", str(config.path)]) == 2
     said = capsys.readouterr().err

@@ -43,7 +43,6 @@ def test_registration_counts_as_open_only_if_every_node_says_so(tmp_path):
     is_open, is_closed = (SimpleNamespace(settings=checksums(one, one.backup, 0)) for one in (file, closed))
     assert with_settings(closed, [is_open]).api.open_registration
     assert not with_settings(file, [is_open, is_closed]).api.open_registration
-    assert not with_settings(file, []).api.open_registration
     assert with_settings(file, [is_closed]).accounts.self_service_funding
 
 

@@ -32,6 +32,7 @@ from storage.release import release_order
 RESPONSE_BYTES_MAX: Final = 1_048_576
 INDEXES_REMEMBERED_MAX: Final = 4_096
 _NO_ANSWER: Final = "no answer within"
+_OTHER_CLUSTER: Final = "belongs to another cluster"
 WHOLE: Final = "every voter is in sync"  # the runbooks wait for these words
 
 
@@ -145,6 +146,10 @@ class PollResult:
     @property
     def timed_out(self) -> bool:
         return self.problem.startswith(_NO_ANSWER)
+
+    @property
+    def is_of_another_cluster(self) -> bool:
+        return self.problem.startswith(_OTHER_CLUSTER)
 
     @property
     def is_starting(self) -> bool:
@@ -480,7 +485,7 @@ def _result(config: ClusterConfig, node: NodeConfig, status: int, body: bytes, p
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         return PollResult(node, None, f"invalid status response: {error}")
     if view.cluster_id != config.id:
-        return PollResult(node, None, f"belongs to another cluster, {view.cluster_id!r}")
+        return PollResult(node, None, f"{_OTHER_CLUSTER}, {view.cluster_id!r}")
     if view.node != node.name:
         return PollResult(
             node, None, f"node {view.node!r} answers here; check that all nodes use the same cluster.toml"
