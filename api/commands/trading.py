@@ -32,6 +32,7 @@ from node.exchange import commands, rejects
 from node.exchange.commands import Command
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution import risk
+from node.exchange.funds.duplicate_payments import first_deposit_key
 from node.exchange.funds.ledger import Account
 from node.exchange.limits import quotas
 from node.exchange.machine import Machine
@@ -338,9 +339,7 @@ def initial_deposit(principal: Principal, account_id: str, amount: int, request_
 
     Its idempotency key is derived from that of the request that opened the account, so a retry does not deposit twice.
     """
-    request_id = ""
-    if request_of_opening:
-        request_id = "init:" + blake2b(request_of_opening.encode(), digest_size=16).hexdigest()
+    request_id = first_deposit_key(request_of_opening) if request_of_opening else ""
     return commands.Deposit(account_id, amount, request_id, by=principal.user_id)
 
 

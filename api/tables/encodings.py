@@ -13,7 +13,7 @@ _UNICODE: Final = ("ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16
 _CANDIDATES: Final = (*_UNICODE, "gb18030")
 _CODE_PAGES: Final = ("gb18030", "big5hkscs", "cp1252")  # a table of people may have these
 # These only compete, so that their files are refused and not misread.
-_OTHER_CODE_PAGES: Final = ("mac-roman", "cp850", "cp1250", "cp1251", "koi8-r", "cp1253", "cp932", "cp949")
+_OTHER_CODE_PAGES: Final = ("mac-roman", "cp850", "cp1250", "cp1251", "koi8-r", "cp1253", "cp1254", "cp932", "cp949")
 _ASCII_LINES: Final = re.compile(rb"^[\t\r -~]*\n", re.MULTILINE)  # they would drown the few names that matter
 _CLOSE: Final = 0.95  # a reading with this share of the best one's confidence is as likely
 _ENOUGH_BYTES: Final = 8  # a table needs this many bytes outside ASCII to show its code page

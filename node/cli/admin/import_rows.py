@@ -36,7 +36,17 @@ TITLES: Final = {
     "money": ("money", "cash", "deposit", "funds", "init cash", "资金", "入金", "入金金额", "初始资金", "金额"),
 }
 _FALLBACKS: Final = {
-    "username": ("login name", "student id", "student number", "student no", "employee id", "学号", "工号", "登录账号"),
+    "username": (
+        "login name",
+        "student id",
+        "student number",
+        "student no",
+        "employee id",
+        "学号",
+        "學號",
+        "工号",
+        "登录账号",
+    ),
     "roles": ("user role", "用户角色"),
     "real_name": ("student name", "学生姓名", "名字"),
     "phone": ("phone number", "mobile number", "mobile phone", "tel", "电话号码"),

@@ -43,7 +43,7 @@ from node.exchange.funds.ledger import NO_WITHDRAWALS, Account
 from node.exchange.identity.users import User
 from node.exchange.levels.wording import Wording
 from node.exchange.limits import quotas
-from node.exchange.limits.idempotency import IdempotentRequest, is_administrators
+from node.exchange.limits.idempotency import IdempotentRequest, Request, is_administrators, key_scope
 from node.exchange.messages import Message
 from node.exchange.rejects import Refused
 from node.exchange.state import Handlers, State
@@ -104,7 +104,7 @@ def _check_not_opened(state: State, command: OpenAccount) -> None:
     """Raise Refused if another administrator has opened an account for this user with the same key."""
     if not is_administrators(state, command.by, command.user_id):
         return
-    for user_id, first in state.administrator_keys.executed(command.user_id, command.request_id):
+    for user_id, first in _openings(state, command):
         message = Message(
             "account_already_opened",
             username=state.users[user_id].username,
@@ -112,6 +112,19 @@ def _check_not_opened(state: State, command: OpenAccount) -> None:
             request_id=command.request_id,
         )
         raise Refused(rejects.REQUEST_ID_REUSED, message)
+
+
+def _openings(state: State, command: OpenAccount) -> list[tuple[str, Request]]:
+    """Return the sender and the result of each executed request with this key, also from before rules level 16."""
+    found = state.administrator_keys.executed(command.user_id, command.request_id)
+    if state.rules.keeps_keys_by_customer and command.request_id:
+        owner = state.user(command.user_id)
+        for user_id in state.cashiers:
+            keys, key = key_scope(state, owner.requests, command.request_id, owner.user_id, user_id, owner.user_id)
+            first = keys.get(key)
+            if first is not None and not first.code:
+                found.append((user_id, first))
+    return found
 
 
 def create(state: State, user: User, name: str, kind: int, events: list[Event]) -> Account:

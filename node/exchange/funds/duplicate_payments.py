@@ -10,6 +10,7 @@ name the log index up to which its sender has seen the account's payments.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from hashlib import blake2b
 from typing import Final
 
 from node.exchange import rejects
@@ -31,6 +32,11 @@ CASH: Final = "cash "  # starts the `ref` of a payment's result
 def credit_of(payment: Payment) -> int:
     """Return the money units that a payment adds to its account. A debit is negative."""
     return -payment.amount_units if isinstance(payment, Withdraw) else payment.amount_units
+
+
+def first_deposit_key(request_of_opening: str) -> str:
+    """Return the key with which a request that opens an account deposits its `init_cash`."""
+    return "init:" + blake2b(request_of_opening.encode(), digest_size=16).hexdigest()
 
 
 def check_condition(state: State, account: Account, payment: Payment) -> None:
@@ -57,10 +63,12 @@ def is_retry(state: State, account: Account, payment: Payment) -> bool:
 
 
 def check(state: State, account: Account, payment: Payment) -> None:
-    """Raise Refused if a colleague has booked a payment with the same key."""
+    """Raise Refused if a colleague has booked a payment with the same key, or the account was funded with it."""
     if not (state.rules.books_payments_once and is_administrators(state, account, payment)):
         return
-    for user_id, first in state.administrator_keys.executed(account.account_id, payment.request_id):
+    earlier = state.administrator_keys.executed(account.account_id, payment.request_id)
+    earlier += state.administrator_keys.executed(account.account_id, first_deposit_key(payment.request_id))
+    for user_id, first in earlier:
         if first.ref.startswith(CASH):
             message = Message(
                 "payment_reference_used",

@@ -7,8 +7,6 @@ restricted user, and it inherits the restrictions.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import reduce
-from operator import or_
 from typing import Final
 
 from node.exchange import rejects
@@ -46,7 +44,10 @@ def check_opener(user: User, by: str, restricted: list[Account]) -> None:
 def check_deposit(restricted: list[Account]) -> None:
     """Raise Refused if a new account would inherit a freeze that forbids its first deposit."""
     frozen = [account for account in restricted if account.freeze]
-    if reduce(or_, (account.freeze for account in frozen), 0) == FreezeKind.FULL:
+    inherited = 0
+    for account in frozen:
+        inherited |= account.freeze
+    if inherited == FreezeKind.FULL:
         raise Refused(rejects.ACCOUNT_FROZEN, Message("freeze_blocks_init_cash", account_id=frozen[0].account_id))
 
 

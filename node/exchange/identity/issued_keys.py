@@ -1,7 +1,7 @@
 """Suspends the keys that an administrator has issued to customers when that administrator's access ends.
 
 The administrator may have kept copies of them. They are not revoked at once, because an honest back end would then have
-to issue every customer's key again (RULES.md, issued keys).
+to issue every customer's key again (RULES.md, customers).
 """
 
 from typing import Final

@@ -66,6 +66,7 @@ def test_a_name_that_excel_has_damaged_is_rejected(names, code_page):
         (["Иванов Пётр", "Ольга Петрова"], "koi8-r"),
         (["Νίκος Παπαδόπουλος"], "cp1253"),
         (["Łukasz Wójcik", "Małgorzata Dąbrowska", "Paweł Zieliński", "Michał Woźniak"], "cp1250"),
+        (["Şule Yıldız", "Çağlar Öztürk", "Ayşe Yılmaz", "Barış Doğan"], "cp1254"),
         (["佐藤 健", "田中 さくら", "鈴木 一郎"], "cp932"),
     ],
 )

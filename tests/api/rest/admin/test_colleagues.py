@@ -74,16 +74,16 @@ async def test_simultaneous_changes_of_different_fields_both_survive(node, offic
     assert list(machine.calendars["day"].holidays) == [20270301, 20271101]
 
 
-async def test_only_the_same_key_kind_account_and_amount_are_rejected(node, office, second):
+async def test_a_colleagues_key_is_rejected_on_the_same_account(node, office, second):
     cases = [
         ("/admin/deposit", {}, True),
         ("/admin/deposit", {"remark": "other words"}, True),
         ("/api/account/deposit", {}, True),
         ("/admin/corrections/cash", {"reason": "missing", "dry_run": True}, True),
-        ("/admin/deposit", {"amount": 501}, False),
+        ("/admin/deposit", {"amount": 501}, True),
         ("/admin/deposit", {"account_id": office.his}, False),
         ("/admin/deposit", {"request_id": "another"}, False),
-        ("/admin/withdraw", {}, False),
+        ("/admin/withdraw", {}, True),
     ]
     for number, (path, changes, is_duplicate) in enumerate(cases):
         key = f"slip-{number}"

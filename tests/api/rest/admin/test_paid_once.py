@@ -64,7 +64,11 @@ class Office:
         if is_frozen and ("office", user_id, reference) not in self.executed:
             assert reply["error"]["outcome"] == "not_executed", reply
         elif self.is_new(sender, user_id, reference, True):
-            self.balances[reply["data"]["account_id"]] = 100
+            account_id = reply["data"]["account_id"]
+            self.balances[account_id] = 100
+            if self.node.machine.rules.level > 15:  # the reference has paid, so it is no deposit's
+                self.executed.add(("office", account_id, reference))
+                await self.pay(self.rng.choice(self.admins), account_id, reference, 100)
 
     async def resume(self, sender, halted_index):
         reply = await self.clients[sender].post("/admin/market/resume", json={"halted_index": halted_index})
@@ -101,9 +105,10 @@ class Office:
             await self.repeat(admin, *rng.choice(self.sent))
 
     async def repeat(self, colleague, method, sender, arguments):
-        """Send a request again. From level 16, a colleague may also repeat a new opening, or mistype an amount."""
+        """Send a request again. From level 16, a colleague may also repeat an opening, or mistype an amount."""
         is_recent = (method, sender, arguments) not in self.before_switch
-        if sender in self.admins and (is_recent or method != self.open) and self.rng.random() < 0.3:
+        is_shared = method != self.open or self.node.machine.rules.level > 15
+        if sender in self.admins and is_shared and self.rng.random() < 0.3:
             if method == self.pay and is_recent and colleague != sender:
                 arguments = *arguments[:2], arguments[2] + self.rng.choice((0, 1))
             sender = colleague

@@ -36,6 +36,16 @@ def test_a_halt_needs_level_15():
     assert code(Driver(level=14).do(HALT)) == rejects.RULES_NOT_RAISED.code
 
 
+def test_a_resume_ends_only_the_halt_that_it_names(exchange):
+    exchange.do(HALT)
+    resume = commands.ResumeMarket(halted_index=exchange.machine.index)
+    exchange.do(resume)
+    assert phases(exchange) == [Phase.CONTINUOUS] * 2
+    exchange.do(HALT)
+    assert code(exchange.do(resume)) == rejects.HALT_CHANGED.code
+    assert phases(exchange) == [Phase.CLOSED] * 2
+
+
 def test_orders_are_rejected_and_cancels_are_accepted(exchange):
     alice = exchange.account()
     order_id = exchange.order_id(exchange.place(alice, BUY, 1, 6_900))
