@@ -7,6 +7,7 @@ from node.exchange.admin.contests import Status
 from node.exchange.commands import RuleValues, SetAccountLimits
 from node.exchange.events import LiquidationEnded, LiquidationStarted, LossLockChanged, OrderCancelled
 from node.exchange.funds.account_rules import values_of
+from node.exchange.levels.rules import LEVELS
 from node.exchange.types import ConditionalState, InstrumentStatus
 from tests.node.exchange.driver import BUY, CLOSETODAY, SELL, YUAN, Driver, copper, of, outcome, risk_parameters
 from tests.node.exchange.rejections import refused
@@ -193,3 +194,7 @@ def test_bad_rules_change_nothing(rules):
     desk = Desk()
     refused(desk, SetAccountLimits(desk.me, 7, 0, rules=rules), rejects.BAD_ACCOUNT_PARAMETERS)
     assert (desk.mine.rules, desk.mine.orders_alive_max) == (None, 0)
+
+
+def test_the_upgrade_to_level_16_announces_the_rules():
+    assert [rules.level for rules in LEVELS if "daily loss limit" in " ".join(rules.corrects)] == [16]
