@@ -67,7 +67,7 @@ def recorded(log: Entries) -> Recording:
     return recording
 
 
-@pytest.fixture(scope="module", params=[2, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (3, 4))])
+@pytest.fixture(scope="module", params=[2, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (4, 5))])
 def log(request: pytest.FixtureRequest) -> Entries:
     stream = Stream(request.param, wild=0.05, after=None)
     stream.run(2_000)
