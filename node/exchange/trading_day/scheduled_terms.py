@@ -68,6 +68,9 @@ def set_schedule(state: State, command: SetSchedule, raw: bytes, events: list[Ev
         for account in instrument.holders.values():
             if account.positions[instrument.instrument_id].messages:  # their fees reduce the withdrawable amount
                 account.mark_changed()
+    if state.rules.reserves_margin_steps and instrument.limit_direction:
+        for account in instrument.holders.values():
+            account.mark_changed()  # its withdrawal quota counts the rate after a locked day
     if at_once and (terms := in_force(schedule, instrument.terms, instrument.pre_settlement_ticks)) != instrument.terms:
         instrument.set_terms(terms)
         instrument.lower_limit_ticks, instrument.upper_limit_ticks = day_limits(instrument)

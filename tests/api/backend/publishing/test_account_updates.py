@@ -153,3 +153,14 @@ async def test_a_change_for_many_holders_is_sent_after_the_entry_and_in_order(au
     await trio.sleep(1)
     assert not holders.outdated()
     assert not newcomer.funds
+
+
+def test_a_schedule_for_a_contract_at_its_price_limit_pushes_the_withdrawal_quotas():
+    holders = Holders(2)
+    limit = holders.machine.instruments[COPPER].upper_limit_ticks
+    for account, direction in zip(holders.clients, (BUY, SELL), strict=True):
+        holders.apply(commands.PlaceOrder(account.account_id, COPPER, direction, OPEN, 1, 0, limit))
+    quotas = [account_figures(account).withdraw_quota for account in holders.clients]
+    holders.apply(commands.SetSchedule(COPPER, widenings=[30_000_000], margin_over_limit=200_000_000))
+    assert [account_figures(account).withdraw_quota for account in holders.clients] < quotas
+    assert not holders.outdated()
