@@ -29,7 +29,7 @@ class Client:
         self.seq = 0
         self.funds = {}
         self.sides = {}
-        self.prices = {}  # by account: the last prices of the contracts that it held when it was pushed
+        self.prices = {}  # by account: the prices on which its quota depended when it was pushed
 
     def private(self, update):
         assert update.fact.first == self.seq + 1
@@ -47,8 +47,7 @@ class Client:
         pushed, read = self.funds[account.account_id], account_figures(account)
         if pushed.position_profit != read.position_profit:  # a price has moved since
             pushed, read = pushed._replace(**AT_LAST_PRICE), read._replace(**AT_LAST_PRICE)
-        holdings = {name: one for name, one in account.positions.items() if one.long.volume or one.short.volume}
-        prices = {name: one.instrument.last_ticks for name, one in holdings.items()}
+        prices = prices_of_quota(account)
         if any(prices.get(name) != ticks for name, ticks in self.prices.setdefault(account.account_id, prices).items()):
             pushed = pushed._replace(withdraw_quota=read.withdraw_quota)  # a hedge's profit stays, but not its quota
         if is_changing:  # the quota counts new rates before their step reaches the account; nobody can withdraw yet
@@ -56,6 +55,19 @@ class Client:
         assert pushed == read
         sides = {(name, side): lots(one.side(side)) for name, one in account.positions.items() for side in (BUY, SELL)}
         assert held(self.sides[account.account_id]) == held(sides)
+
+
+def prices_of_quota(account):
+    """Return the prices on which the quota depends, and whether each is at a limit. A price move pushes nothing."""
+    prices = {}
+    for name, position in account.positions.items():
+        instrument = position.instrument
+        if position.empty:
+            continue
+        if position.long.volume or position.short.volume or account.awaits_higher_margin():
+            prices[name, "last"] = instrument.last_ticks
+        prices[name, "limit"] = instrument.limit_direction
+    return prices
 
 
 def held(sides):
