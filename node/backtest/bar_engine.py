@@ -506,7 +506,7 @@ class BarEngine(BacktestHost):
             fills.drain()
         for feed in feeds:
             watch = feed.watch
-            if (feed.resting or watch.triggers) and fills.reaches(feed, feed.row[OPEN], feed.row[OPEN]):
+            if (feed.resting or watch.triggers or watch.carry) and fills.reaches(feed, feed.row[OPEN], feed.row[OPEN]):
                 fills.open(feed)
             if trader.takes_ticks:
                 self._tick(feed)
@@ -520,16 +520,19 @@ class BarEngine(BacktestHost):
                 for feed in feeds:
                     trader.pursue(feed.watch)
                     fills.drain()
+        if trader.rolling.moves:
+            trader.delayed_rolls.review([feed.watch for feed in feeds])
 
     def _close(self, now_ns: int, feeds: Sequence[BarFeed]) -> None:
         fills, account = self._fills, self.account
         self.machine.time_ns = now_ns
         reached = []
         for feed in feeds:
-            if (feed.resting or feed.watch.triggers) and fills.reaches(feed, feed.row[LOW], feed.row[HIGH]):
-                reached.append((feed, set(feed.watch.triggers.values())))  # noqa: PERF401 (a comprehension is a call)
+            watch = feed.watch
+            if (feed.resting or watch.triggers or watch.carry) and fills.reaches(feed, feed.row[LOW], feed.row[HIGH]):
+                reached.append((feed, set(self.trader.triggers(watch))))
         for feed, stops in reached:
-            fills.walk(feed, set(feed.watch.triggers.values()) - stops)
+            fills.walk(feed, set(self.trader.triggers(feed.watch)) - stops)
         pending = self.trader.takes_ticks
         for feed in feeds:
             feed.closed += 1

@@ -218,7 +218,7 @@ class BarFills:
                 return True
         unit = feed.instrument.tick_units
         bottom, top = low * unit / MONEY_SCALE, high * unit / MONEY_SCALE
-        for stop in feed.watch.triggers.values():
+        for stop in self._host.trader.triggers(feed.watch):
             if stop.price <= top if stop.sign > 0 else stop.price >= bottom:
                 return True
         return False
@@ -285,7 +285,7 @@ class BarFills:
             if (limit < high if side > 0 else limit > low) and not (passed and feed.is_locked(-side, price)):
                 levels.append(Level(side, limit + side, price if passed else limit, -side, order))
         bottom, top = feed.money(low), feed.money(high)
-        for stop in feed.watch.triggers.values():
+        for stop in self._host.trader.triggers(feed.watch):
             side = stop.sign
             if (stop.price <= top if side > 0 else stop.price >= bottom) and stop not in tried:
                 at = side * max(math.ceil(side * round(stop.price * MONEY_SCALE) / unit), side * price)

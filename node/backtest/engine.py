@@ -209,7 +209,7 @@ class Engine(BacktestHost):
                 if self._report(events):
                     self._until_ns = 0
                 events.clear()
-            if len(snapshots) != 1:
+            if len(snapshots) != 1 or trader.rolling.moves:
                 self._deliver(feeds[snapshot.instrument_id] for snapshot in snapshots)
             elif (watch := (feed := feeds[snapshots[0].instrument_id]).watch) and feed.instrument.phase == CONTINUOUS:
                 trader.tick(watch, feed.tick(now_ns))

@@ -36,6 +36,7 @@ class Products(Market):
         self.traded.clear()
         self.prices = dict.fromkeys(PRODUCTS, START_PRICE)
         self.rolls = dict.fromkeys(PRODUCTS, 0)
+        self.suspended = set()  # the products whose main contract has no quotes and takes no orders
         self.held = Counter()  # by month, and the direction that has opened the lots
 
     def start(self, kind, instruments, *steps, **options):
@@ -47,6 +48,9 @@ class Products(Market):
 
     def main_of(self, product):
         return month_of(product, self.rolls[product])
+
+    def is_suspended(self, month):
+        return any(month == self.main_of(product) for product in self.suspended)
 
     def price_of(self, month):
         product, number = parse(month)
@@ -88,6 +92,8 @@ class Products(Market):
 
     def tick(self, name):
         prices = dict.fromkeys(("last_price", "bid_price", "ask_price"), self.price_of(name))
+        if self.is_suspended(name):
+            prices |= {"bid_price": None, "ask_price": None, "bid_volume": 0, "ask_volume": 0, "volume": 0}
         return Body(**vars(super().tick(name)) | prices | {"time_ns": self.index * MINUTE_NS})
 
     def klines(self, name, **query):
@@ -108,6 +114,8 @@ class Products(Market):
         return found
 
     def submit(self, new):
+        if self.is_suspended(new.instrument_id):
+            raise errors.Rejected("the contract is suspended")
         closing = [order for order in self.orders().items if order.offset != "OPEN" and side_of(order) == side_of(new)]
         if new.offset != "OPEN" and new.volume + sum(order.volume for order in closing) > self.held[side_of(new)]:
             raise errors.Rejected("not enough lots")

@@ -1,7 +1,8 @@
 """A restart, a roll or an added product loses no lot and no closing stop.
 
-Each seed draws a strategy's orders, the prices, the rolls, and the moments of restarts and edits. After each step, the
-account and the strategy's own view must equal `model.py`. QAEXCHANGE_SEEDS=1..1000 chooses other seeds.
+Each seed draws a strategy's orders, the prices, the rolls and their delays, and the moments of restarts and edits.
+After each step, the account and the strategy's own view must equal `model.py`.
+QAEXCHANGE_SEEDS=1..1000 chooses other seeds.
 """
 
 import os
@@ -30,6 +31,7 @@ class Story:
         self.naming = dice.choice(["code", "code", "kept id", "kept id", "all months"])
         self.run_name = dice.choice(["", "named"])
         self.steps = [f"sign {self.sign}, {self.naming}, name {self.run_name!r}"]
+        self.delayed = {}  # the month that holds the lots of each product whose roll must wait
         self.strategy = None
         self.action = None  # for the strategy's next tick
 
@@ -87,7 +89,13 @@ class Story:
 
     def step(self, _):
         choices = [self.move] * 4 + [self.roll, self.target, self.enter, self.take_profit, self.protect] * 2
-        self.dice.choice([*choices, self.cancel_all])(self.dice.choice(self.products))
+        choices += [self.cancel_all, self.delay_roll]
+        product = self.dice.choice(self.products)
+        if product in self.delayed:  # the strategy gets no ticks of it
+            choices = [self.move] * 4 + [self.roll, self.resume, self.resume]
+        elif self.models[product].stop:
+            choices += [self.delay_roll] * 4
+        self.dice.choice(choices)(product)
 
     def move(self, product):
         change = self.dice.choice([-30, -10, 10, 30])
@@ -100,6 +108,18 @@ class Story:
             self.steps.append(f"{product} rolls")
             self.market.rolls[product] += 1
             self.models[product].roll()
+
+    def delay_roll(self, product):
+        if self.market.rolls[product] < MONTHS - 1:
+            self.steps.append(f"{product} suspends its next month")
+            self.delayed[product] = self.market.main_of(product)
+            self.market.suspended.add(product)
+            self.roll(product)
+
+    def resume(self, product):
+        self.steps.append(f"{product} resumes")
+        del self.delayed[product]
+        self.market.suspended.remove(product)
 
     def target(self, product):
         def act():
@@ -161,7 +181,7 @@ class Story:
         for product, model in self.models.items():
             main = market.main_of(product)
             if model.lots:
-                lots[main, self.opening] = model.lots
+                lots[self.delayed.get(product, main), self.opening] = model.lots
             if model.stop:
                 stops.append((main, self.real(product, model.stop)))
             orders += [(main, abs(volume), self.real(product, price)) for volume, price in model.orders]

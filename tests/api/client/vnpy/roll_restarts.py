@@ -219,3 +219,43 @@ def test_a_manual_close_is_not_blamed_on_the_roll(capsys):
     assert "is 2 instead of 5, because lots were closed outside this run" in printed
     assert "its roll" not in printed
     assert "at 90; it closes at most the lots that are held" in printed
+
+
+class Suspended(TwoMonths):
+    """The new month has no quotes until `resume`."""
+
+    is_suspended = True
+
+    def resume(self):
+        self.is_suspended = False
+        self.price = 100
+
+    def tick(self, name):
+        tick = super().tick(name)
+        if name == NEW and self.is_suspended:
+            vars(tick).update(bid_price=None, ask_price=None, bid_volume=0, ask_volume=0, volume=0)
+        return tick
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_stop_closes_the_old_month_while_the_roll_waits(restarts):
+    class Holder(CtaTemplate):
+        def on_init(self):
+            pass
+
+        def on_tick(self, tick):
+            market.pos = self.pos
+            if tick.last_price == 101:
+                self.buy(101, 5)
+                self.sell(90, 5, stop=True)
+
+    def check(_):
+        assert not +market.held
+
+    market = Suspended()
+    steps = [101, Suspended.settle, 100]  # from then on, an order fills only two lots
+    if restarts:
+        market.run(Holder, *steps)
+        steps = []
+    market.run(Holder, *steps, *[90] * 4, check, Suspended.resume, *[100] * 4, check)
+    assert market.pos == 0

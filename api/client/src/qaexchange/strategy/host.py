@@ -28,6 +28,7 @@ class Trigger(msgspec.Struct, eq=False):
     sign: int
     price: float
     fire: Callable[[Any], None]
+    closes: bool  # it can close lots
 
 
 class Request(msgspec.Struct):

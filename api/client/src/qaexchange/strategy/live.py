@@ -583,11 +583,11 @@ class Live:
         if trader.placed:
             self._refresh()
         for name, watch in list(trader.watches.items()):
-            if not watch.triggers:
+            if not trader.triggers(watch):
                 continue
             tick = self._tick(name)
             current = _strategy_tick(tick)
-            if any(has_reached(current, stop) for stop in watch.triggers.values()) and self._is_open(tick):
+            if any(has_reached(current, stop) for stop in trader.triggers(watch)) and self._is_open(tick):
                 watch.tick = current
                 trader.fire_stops(watch)
         self._execute()

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from qaexchange.requests import Direction
-from qaexchange.strategy.host import NEVER, Change, Request, Watch
+from qaexchange.strategy.host import NEVER, Change, Request, Trigger, Watch
 from qaexchange.strategy.products import Product, evening_ns
 from qaexchange.strategy.records import Fill, Order, time_of
 
@@ -22,10 +22,19 @@ if TYPE_CHECKING:
 class Move:
     """A position on its way to a new month. The `carry` of each month is what it has yet to trade."""
 
+    product: Product
     old: Watch
     new: Watch
     begun: bool = False  # the strategy has had its turn
     day_end_ns: int = 0  # of the trading day on which the new lots were opened
+    is_delayed: bool = False  # see `DelayedRolls`
+    gap: float | None = None  # the new month's price minus the old one's
+    guards: dict[Trigger, Trigger] = field(default_factory=dict)  # by the stop's trigger in the new month
+
+    def measure_gap(self) -> None:
+        """Measure the gap only once, because it can change when the new month gets its first price."""
+        if self.gap is None:
+            self.gap = self.product.gap_since(self.old.contract.instrument_id)
 
 
 def overlap(lots: int, other: int) -> int:
@@ -53,11 +62,15 @@ class Rolling:
         self.by_side = False  # a vn.py template rolls its own side, and a native strategy the net position
         self.lots_after: dict[tuple[str, str], int] = {}  # of a live run; see `StopKeeper.count`
 
-    def add(self, old: Watch, new: Watch) -> None:
+    def add(self, product: Product, old: Watch) -> None:
+        new = product.main
+        move = Move(product, old, new)
         earlier = self.moves.pop(old, None)
         if earlier and not old.carry and earlier.old is not new:  # the last roll is still waiting
-            old = earlier.old
-        self.moves[old] = self.moves[new] = Move(old, new)
+            move = Move(product, earlier.old, new, is_delayed=True)
+        if old.triggers:  # they are about to shift by the gap
+            move.measure_gap()
+        self.moves[move.old] = self.moves[new] = move
 
     def reopen(self, product: Product, lots: int) -> None:
         """Open the lots that an earlier run's roll has closed and not yet opened again."""
@@ -66,7 +79,7 @@ class Rolling:
         if product.main not in self.moves:
             _, month = product.rolls[-2]
             trader.add_former(product, month)
-            self.add(trader.watches[month], product.main)
+            self.add(product, trader.watches[month])
         trader.log(f"finishing the last run's roll, which has yet to open {lots:+} in {product.main.month}")
 
     def cancel_orders(self, old: Watch) -> None:
@@ -101,6 +114,8 @@ class Rolling:
             return missing
         if not watch.position and not any(self._trader.host.lots(watch.contract.instrument_id, missing < 0)):
             watch.carry = 0
+        if self._trader.delayed_rolls.due_stops(watch):
+            return 0
         due = move.begun or not move.new.carry or not move.new.key
         return missing if due and self._free(watch, "BUY" if missing > 0 else "SELL", 1) else 0
 

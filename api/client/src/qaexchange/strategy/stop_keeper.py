@@ -97,7 +97,8 @@ class StopKeeper:
                 if month in trader.watches and trader.watches[month].named:
                     must_roll = month == saved_months.get(key)
                 else:
-                    must_roll = bool(self._lots[month, "SELL"] or self._lots[month, "BUY"])
+                    awaits_lots = month == saved_months.get(key) and product.former  # its stops moved ahead of them
+                    must_roll = bool(self._lots[month, "SELL"] or self._lots[month, "BUY"] or awaits_lots)
                 if must_roll:
                     trader.add_former(product, month)
         for name, watch in trader.watches.items():
@@ -134,6 +135,7 @@ class StopKeeper:
 
     def _restore_all(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> None:
         emptied = emptied_sides(self._lots, trades)
+        expired = {side_of(trade) for trade in trades if is_expiry(trade.trade_id)}
         fired = self._fired_lots(stops, trades)
         for saved in stops:
             stop = Order(saved.instrument_id, saved.direction, saved.offset, saved.volume, saved.price)
@@ -148,7 +150,9 @@ class StopKeeper:
             elif stop.instrument_id not in self._trader.watches or (
                 side in emptied and not self._trimmer.pending_lots(side)
             ):
-                self._trimmer.log_drop(stop, "its position was closed")
+                self._trimmer.log_drop(
+                    stop, "its contract has expired" if side in expired else "its position was closed"
+                )
             else:
                 stop.volume -= traded
                 self._place(stop, saved)

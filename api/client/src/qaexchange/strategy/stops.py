@@ -39,7 +39,8 @@ class Stops:
         if len(self.waiting) >= STOPS_MAX and stop not in self.waiting:
             raise RuntimeError(f"the strategy has {STOPS_MAX:,} waiting stops, which is the limit; cancel the old ones")
         self.waiting.setdefault(stop, 0)
-        watch.triggers[stop] = Trigger(stop, 1 if stop.direction == "BUY" else -1, stop.price, self.fire)
+        sign = 1 if stop.direction == "BUY" else -1
+        watch.triggers[stop] = Trigger(stop, sign, stop.price, self.fire, stop.offset != "OPEN")
 
     def end(self, stop: Order, status: str, reason: str = "") -> None:
         del self.waiting[stop], self._trader.watches[stop.instrument_id].triggers[stop]
@@ -54,7 +55,8 @@ class Stops:
         offset: Any = "OPEN"
         volume = min(stop.volume - stop.filled_volume, watch.contract.market_volume_max or watch.contract.volume_max)
         if stop.offset != "OPEN":
-            if watch.carry and (move := trader.rolling.awaited(watch, direction)) and not watch.position:
+            move = trader.rolling.awaited(watch, direction)
+            if move and (not watch.position or stop in trader.delayed_rolls.due_stops(move.old)):
                 if not move.old.carry:
                     self._skip_opening(watch, stop)
                     return

@@ -20,8 +20,9 @@ import msgspec
 from qaexchange.arguments import is_unused_price
 from qaexchange.requests import Direction, NewOrder, Offset
 from qaexchange.strategy.base import Strategy
+from qaexchange.strategy.delayed_rolls import DelayedRolls
 from qaexchange.strategy.held_ticks import HeldTicks
-from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Watch
+from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Trigger, Watch
 from qaexchange.strategy.products import ADJUSTMENTS, Product, product_key
 from qaexchange.strategy.records import (
     HISTORY_MAX,
@@ -91,6 +92,7 @@ class Trader:
         self.stops = Stops(self)
         self._held_ticks = HeldTicks(self)
         self.rolling = Rolling(self)
+        self.delayed_rolls = DelayedRolls(self)
         self._moves = self.rolling.moves
         self.delivering: Iterable[Bar] = ()  # the bars of the current callback
         # These read the bars for `on_bar` and `on_all_bars`. A live host replaces them.
@@ -189,6 +191,10 @@ class Trader:
         for (watch, tick), old in zip(ticks.items(), earlier, strict=True):
             watch.tick = old
             self.tick(watch, tick)
+        if self._moves:
+            priced = [watch for watch, old in zip(ticks, earlier, strict=True) if watch.tick is not old]
+            for move in self.delayed_rolls.review(priced):
+                self.fire_stops(move.old)
 
     def tick(self, watch: Watch, tick: Tick) -> None:
         """Deliver the bars that have finished and then a tick, unless it shows nothing new."""
@@ -204,6 +210,7 @@ class Trader:
             return
         watch.tick, self.requests = tick, 0
         if watch.carry and not watch.key:
+            self.delayed_rolls.before_roll(watch)
             self.pursue(watch)
             if watch.order is not None:  # the strategy would see half a roll
                 return
@@ -228,6 +235,16 @@ class Trader:
             reached = key in watch.triggers and has_reached(tick, trigger)
             if reached and self.host.quote(watch, trigger.sign > 0) is not None:
                 trigger.fire(trigger.stop)
+        if watch.carry:
+            for guard in self.delayed_rolls.guards(watch):
+                if has_reached(tick, guard) and self.host.quote(watch, guard.sign > 0) is not None:
+                    guard.fire(guard.stop)
+
+    def triggers(self, watch: Watch) -> Collection[Trigger]:
+        """Return the triggers that a contract's prices can fire, including those of a delayed roll."""
+        if watch.carry:
+            return [*watch.triggers.values(), *self.delayed_rolls.guards(watch)]
+        return watch.triggers.values()
 
     def _deliver_bars(self, watch: Watch, tick: Tick) -> None:
         period = self.strategy.period
@@ -295,7 +312,7 @@ class Trader:
         old.carry, new.carry = 0 if old.expired else old.carry - lots, new.carry + lots
         new.target, old.target = old.target, None
         if lots:
-            self.rolling.add(old, new)
+            self.rolling.add(product, old)
         self._shift_stops(product, old)
         new.triggers |= old.triggers
         old.triggers.clear()

@@ -26,6 +26,7 @@ from qaexchange.vnpy.variables import Variables
 
 # Reading a member of an enum is slow, and most templates replace their stops at every bar.
 _LONG: Final = Direction.LONG
+_OPEN: Final = Offset.OPEN
 _CANCELLED: Final = StopOrderStatus.CANCELLED
 
 
@@ -156,7 +157,8 @@ class _Engine(Leg):
         if adapter.adjust:
             self._shown_stops[name], waiting, real = order, copy(order), self.real_price(price)
         fire = partial(self._fire, lock=lock, net=net) if lock or net else self._fire
-        watch.triggers[name] = Trigger(waiting, 1 if direction is _LONG else -1, real, fire)
+        closes = offset is not _OPEN or lock or net  # those options ignore the offset
+        watch.triggers[name] = Trigger(waiting, 1 if direction is _LONG else -1, real, fire, closes)
         cta.on_stop_order(order)
         return [name]
 

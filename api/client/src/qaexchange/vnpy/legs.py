@@ -168,6 +168,7 @@ class Adapter(Strategy):
         trader = self._trader
         trader.rolled_lots = self._roll
         trader.rolling.by_side = True
+        trader.delayed_rolls.send_remainders = self._send_remainders
         trader.takes_ticks = not self.only_bars
         for name, leg in list(self.legs.items()):
             trader.traded(name)
@@ -183,6 +184,9 @@ class Adapter(Strategy):
         self.legs |= dict.fromkeys(names, leg)
         return leg.roll(old, new)
 
+    def _send_remainders(self, old: Watch) -> None:
+        self.legs[old.contract.instrument_id].orders.send_remainders(old.tick, old)
+
     def on_tick(self, tick: Tick) -> None:
         leg = self.legs[tick.instrument_id]
         if leg.counted != leg.watch.position:
@@ -192,7 +196,7 @@ class Adapter(Strategy):
         else:
             leg.template.on_tick(leg.tick_data(tick))
         if leg.orders.unfinished:
-            leg.orders.send_remainders(tick)
+            leg.orders.send_remainders(tick, leg.watch)
 
     def on_order(self, order: Order) -> None:
         if leg := self.legs.get(order.instrument_id):

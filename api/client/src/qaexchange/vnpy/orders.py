@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from vnpy.trader.constant import Direction, Offset, OrderType, Status
 from vnpy.trader.object import OrderData, TradeData
 
-from qaexchange.strategy.host import NEVER, Change
+from qaexchange.strategy.host import NEVER, Change, Watch
 from qaexchange.strategy.records import Fill, Order, Tick
 from qaexchange.vnpy import offsets
 from qaexchange.vnpy.remainders import Remainder
@@ -176,8 +176,8 @@ class Orders:
             self._leg.counted += fill.volume if fill.direction == "BUY" else -fill.volume
             self._show_fills(sent)
 
-    def send_remainders(self, tick: Tick) -> None:
-        """Go on with the triggered stops. The template has seen the tick first, and may have cancelled them."""
+    def send_remainders(self, tick: Tick, month: Watch) -> None:
+        """Go on with the triggered stops at a month's tick. The template may have cancelled them."""
         watch = self._leg.watch
         for sent in list(self.unfinished):
             assert sent.remainder is not None
@@ -186,7 +186,7 @@ class Orders:
                 self.unfinished.remove(sent)
                 del self.active[f"{GATEWAY}.{sent.number}"]
                 self._show(sent, Status.CANCELLED)
-            elif tick is not sent.remainder.trigger and self._trader.host.quote(watch, side == "BUY") is not None:
+            elif tick is not sent.remainder.trigger and self._trader.host.quote(month, side == "BUY") is not None:
                 self.unfinished.remove(sent)
                 self._submit(sent, sent.remainder.parts(self._trader, watch, side), None)
 

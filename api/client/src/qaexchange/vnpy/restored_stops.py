@@ -84,7 +84,9 @@ class TemplateStops(StopOwner):
         if saved.lock:
             self._locking.add(stop)
         sign = 1 if stop.direction == "BUY" else -1
-        self._trader.watches[stop.instrument_id].triggers[stop] = Trigger(stop, sign, stop.price, self._fire)
+        self._trader.watches[stop.instrument_id].triggers[stop] = Trigger(
+            stop, sign, stop.price, self._fire, closes=True
+        )
 
     def remove(self, stop: Order, reason: str) -> None:
         end_restored(self._trader.watches[stop.instrument_id], stop, reason)

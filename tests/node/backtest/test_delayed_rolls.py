@@ -1,0 +1,52 @@
+"""While a roll waits, a closing stop protects the lots in the old month, on bars and on ticks."""
+
+import pytest
+
+from qaexchange.backtest import backtest
+from tests.node.backtest.test_bar_fills import frame
+from tests.node.backtest.test_rolls import START, Protected, locked, tick_file, trades
+
+CALM = (3500, 3510, 3490, 3500)
+
+
+class Repeating(Protected):
+    def on_bar(self, bar):
+        if self.position("rb"):
+            self.target("rb", 2)
+
+
+def with_old_bars(data, *bars):
+    """Replace the old month's bars from the day of the roll on."""
+    return data | {"rb2409": frame(*[CALM] * 3, *bars, *[CALM] * (5 - len(bars)), start=START, oi=10_001)}
+
+
+def test_a_stop_closes_the_old_month_while_the_new_one_is_locked():
+    data = with_old_bars(locked("new", (4050, 4250)), (3500, 3510, 3440, 3500))
+    assert trades(backtest(Protected, data))[1:] == [(13, "2409", -2, 3450)]
+
+
+def test_lots_whose_stop_is_not_reached_roll_later():
+    data = with_old_bars(locked("new", (4050, 4250)), (3500, 3510, 3451, 3500))
+    assert [one[1:3] for one in trades(backtest(Protected, data))[1:]] == [("2409", -2), ("2410", 2)]
+
+
+@pytest.mark.parametrize("kind", [Protected, Repeating])
+def test_a_stop_acts_before_the_roll_when_the_old_month_unlocks(kind):
+    data = with_old_bars(locked(), (3300,) * 4, (3300, 3310, 3290, 3300))
+    assert [one[1:] for one in trades(backtest(kind, data))[1:]] == [("2409", -2, 3300)]
+
+
+@pytest.mark.parametrize("lacks", ["ticks", "asks"])
+def test_on_ticks_a_stop_closes_the_old_month_while_the_new_one_cannot_be_bought(tmp_path, lacks):
+    path = tick_file(tmp_path / "a.csv")
+    lines = []
+    for line in path.read_text().splitlines():
+        if line.startswith("rb2405,2024-05-13 09:00:30"):
+            line = line.replace(",3500,", ",3440,").replace(",3501,", ",3441,")
+        if line.startswith("rb2410,2024-05-13"):
+            if lacks == "ticks":
+                continue
+            line = line.replace(",3851,9", ",0,0")
+        lines.append(line)
+    path.write_text("\n".join(lines))
+    assert trades(backtest(Protected, path))[1:] == [(13, "2405", -2, 3440)]
