@@ -171,7 +171,7 @@ def test_the_stream_that_mixes_all_features_passes(seed):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", [0, 2, 3, 5])
 def test_halts_and_changes_that_take_many_steps_pass(seed):
     with small_budgets():
         stream = MixedStream(seed, recorded=seed % 2 == 1)

@@ -5,6 +5,7 @@ import pytest
 import trio
 
 from node.exchange import commands
+from node.exchange.funds.account_rules import values_of
 from node.exchange.trading_day import timers
 from node.exchange.types import Role
 from qaexchange.models import Order
@@ -12,8 +13,9 @@ from tests.api.diff.test_accounts import settle
 from tests.api.exchange import COPPER, YUAN, client, exchange, order
 from tests.api.rest.admin.test_previews import data
 from tests.api.rest.admin.test_trade_corrections import node, office, trade
+from tests.node.cli.test_client_commands import typed
 
-__all__ = ["node", "office"]
+__all__ = ["node", "office", "typed"]
 
 
 def stop(account_id, client_order_id):
@@ -117,3 +119,15 @@ async def test_withheld_profit_is_shown_until_the_debt_is_paid(node, office):
     assert f"{account['withheld_profit']} yuan of settled profit are withheld" in reply.json()["error"]["message"]
     await node.apply(commands.Deposit(debtor, 40_000 * YUAN))
     assert (await data(office.get(f"/api/account/{office.hers}")))["withheld_profit"] == 0
+
+
+async def test_the_command_line_sets_and_removes_rules(node, office, typed, monkeypatch):
+    admin, _ = await node.add_trader("second", role=Role.ADMIN, cash=0)
+    monkeypatch.setenv("QAEXCHANGE_TOKEN", node.token(admin))
+    account = node.machine.accounts[office.hers]
+    await typed(f"account limit {office.hers} --daily-loss 5000 --total-lots 4 --products cu", says="SHFE.cu")
+    assert values_of(account) == (5_000 * YUAN, 4, ["SHFE.cu"])
+    await typed(f"account limit {office.hers} --products none")
+    assert values_of(account) == (5_000 * YUAN, 4, [])
+    await typed(f"account limit {office.hers} --daily-loss 0 --total-lots 0 --products all")
+    assert account.rules is None
