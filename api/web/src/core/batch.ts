@@ -1,5 +1,6 @@
 /** A table of orders: its preview, and the rows that this tab has sent. */
 import type { BatchResult, DryRun, OrderTable } from './api'
+import './batchWords'
 import { money } from './format'
 import { instrumentOf } from './instruments'
 import { withKey } from './intention'

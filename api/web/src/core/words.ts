@@ -1,12 +1,13 @@
 /** The interface language, and the translation of texts into it. */
 import { signal } from '@preact/signals'
+import type { BatchWord } from './batchWords'
 import type { ConsoleWord } from './consoleWords'
 import type { CtpWord } from './ctpWords'
 import { TEXTS } from './texts'
 
 export type Translation = readonly [zh: string, en: string]
 
-export type Word = keyof typeof TEXTS | ConsoleWord | CtpWord
+export type Word = keyof typeof TEXTS | BatchWord | ConsoleWord | CtpWord
 
 /** Add the texts of pages that load later. */
 export const addTexts = (more: Record<string, Translation>): void => {
