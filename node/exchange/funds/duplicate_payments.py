@@ -66,8 +66,10 @@ def check(state: State, account: Account, payment: Payment) -> None:
     """Raise Refused if a colleague has booked a payment with the same key, or the account was funded with it."""
     if not (state.rules.books_payments_once and is_administrators(state, account, payment)):
         return
-    earlier = state.administrator_keys.executed(account.account_id, payment.request_id)
-    earlier += state.administrator_keys.executed(account.account_id, first_deposit_key(payment.request_id))
+    keys = state.administrator_keys
+    # The preview of a retry gets here too, so the sender's own key does not count.
+    earlier = [one for one in keys.executed(account.account_id, payment.request_id) if one[0] != payment.by]
+    earlier += keys.executed(account.account_id, first_deposit_key(payment.request_id))
     for user_id, first in earlier:
         if first.ref.startswith(CASH):
             message = Message(

@@ -94,6 +94,12 @@ async def test_a_colleagues_key_is_rejected_on_the_same_account(node, office, se
         assert (await data(second.post("/admin/deposit", json=body)))["repeated"]
 
 
+async def test_the_sender_may_preview_a_retry(office):
+    body = {"account_id": office.hers, "amount": 300, "reason": "typo", "request_id": "slip-3"}
+    await data(office.post("/admin/corrections/cash", json=body))
+    assert (await office.post("/admin/corrections/cash", json=body | {"dry_run": True})).status_code == 200
+
+
 async def test_simultaneous_copies_move_the_money_once(node, office, second):
     body = {"account_id": office.hers, "amount": -9, "reason": "in error", "request_id": "undo-7"}
     account, statuses = node.machine.accounts[office.hers], []
