@@ -31,6 +31,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def _lowers_a_limit(item: pytest.Item) -> bool:
     """Return True if a test or one of its fixtures names a constant that the compiler inlines."""
+    if not isinstance(item, pytest.Function):  # a scenario of tests/golden
+        return False
     fixtures = [definitions[-1].func for definitions in item._fixtureinfo.name2fixturedefs.values()]
     functions = [inspect.unwrap(function) for function in (item.function, *fixtures)]
     return any(_has_patched_name(function.__code__) for function in functions if inspect.isfunction(function))

@@ -14,7 +14,7 @@ from tests.markdown_steps import Step, shell, steps_in
 
 DAILY = [subject.name for subject in SUBJECTS[:7]]  # from "login" to "users"
 # These need an email, an authenticator app, a debt or a node's own key. `test_descriptions` validates their examples.
-UNSENT = re.compile("/forgot|/reset$|/second-factor/|/cover|/password-recovery")
+UNSENT = re.compile("/forgot|/reset$|/second-factor/|/end-second-factor|/cover|/password-recovery")
 
 
 @pytest.mark.integration
@@ -116,6 +116,7 @@ def send_examples(http, password):
     ids = {"account_id": account["account_id"], "instrument_id": copper["instrument_id"]}
     price = {"instrument_id": copper["instrument_id"], "settlement_price": copper["pre_settlement"]}
     actual = ids | price | {"prices": [price], "trading_day": data("GET", "/admin/session")["trading_day"]}
+    actual["own_password"] = password
     sent = 0
     for subject, method, path, example in examples(http.get("/openapi.json").json()):
         headers = {}

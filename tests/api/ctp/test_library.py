@@ -149,7 +149,8 @@ async def test_the_library_is_clean_under_the_sanitizers(tmp_path: Path) -> None
     endings = [frames.frame_of(struct.pack("<9i", *head, *[0] * 7)) for head in heads]
     command = (program, f"tcp://127.0.0.1:{listener.socket.getsockname()[1]}")
     pipes = dict.fromkeys(("stdin", "stdout"), subprocess.PIPE)
-    process = await trio.lowlevel.open_process(command, cwd=tmp_path, **pipes)
+    environ = os.environ | {"LD_PRELOAD": ""}  # the sanitizer must be the first library
+    process = await trio.lowlevel.open_process(command, cwd=tmp_path, env=environ, **pipes)
     async with listener, trio.open_nursery() as nursery:
 
         async def serve_all() -> None:
