@@ -106,10 +106,10 @@ async def test_a_query_finds_the_quotes_of_a_code_that_two_exchanges_have(desk: 
 async def test_ticks_outlive_the_program_that_first_asked_for_them(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     subscribe, asked, has_left = TradingSocket.subscribe_many, trio.Event(), trio.Event()
 
-    async def subscribe_late(*arguments: Any) -> list[Feed]:
+    async def subscribe_late(*arguments: Any, **options: Any) -> list[Feed]:
         asked.set()
         await has_left.wait()
-        return await subscribe(*arguments)
+        return await subscribe(*arguments, **options)
 
     async def note_failure(self: link.Link, keep_sending: Any = link.Link.keep_sending) -> None:
         try:
