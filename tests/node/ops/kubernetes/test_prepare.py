@@ -100,7 +100,8 @@ def test_an_interrupted_first_run_can_be_repeated(writes):
 def test_a_setting_changes_only_its_key_and_can_be_undone(server):
     expected = settings(server)
     contracts = [{"exchange": "SHFE", "product": "rb", "pre_settlement": 3000, "limit_rate": Decimal("0.07")}]
-    run(server, config={"api": QUICK["api"] | {"token_hours": 2, "login_days": None}, "contracts": contracts})
+    api = QUICK["api"] | {"token_hours": 2, "login_days": None}
+    run(server, config=QUICK | {"api": api, "contracts": contracts})
     assert settings(server) == expected | {"api": expected["api"] | {"token_hours": 2}, "contracts": contracts}
     run(server)
     assert settings(server) == expected
