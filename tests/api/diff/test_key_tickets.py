@@ -69,6 +69,7 @@ async def test_a_frozen_users_program_is_made_to_reconnect_until_it_can_log_in(t
         subject = claims_in(token)["sub"]
         await node.apply(SetUserStatus(alice, int(UserStatus.FROZEN)))
         async with Client.connect(node, "/td", token) as program:
+            await program.peek()
             await program.log_in(subject, subject)
             await program.notified("登录失败", "冻结")
             assert await program.closed() == 4401

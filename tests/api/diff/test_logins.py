@@ -35,6 +35,7 @@ async def ticket(node: Node, username: str = "alice", **form: str) -> str:
 
 
 async def refused(client: Client, user: str, password: str = PASSWORD) -> str:
+    await client.peek()  # first, because the exchange may close the socket right after its notice
     await client.log_in(user, password)
     notification = await client.notified("登录失败")
     assert (notification["level"], notification["code"] > 0) == ("WARNING", True)

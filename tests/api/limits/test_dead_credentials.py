@@ -62,7 +62,8 @@ async def socket(node, key):
 
 
 async def diff(node, key):
-    async with Client.connect(node) as terminal:
+    async with Client.connect(node, "/td") as terminal:
+        await terminal.peek()  # as TqSdk does; a rate-limited login closes the socket right after its notice
         await terminal.log_in("bob", key)
         await terminal.notified("登录失败")
 
