@@ -231,7 +231,9 @@ def failure_of(error: ApiError) -> Failure:
 def error_of(failure: Failure) -> ApiError:
     kind = getattr(errors, failure.kind)
     error: ApiError = kind.__new__(kind, failure.text)
-    error.body, error.status, error.headers = failure.body, failure.status, failure.headers
+    error.body = failure.body
+    error.status = failure.status
+    error.headers = failure.headers
     error.is_routine = False
     return error
 

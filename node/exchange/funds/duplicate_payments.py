@@ -67,8 +67,9 @@ def check(state: State, account: Account, payment: Payment) -> None:
     if not (state.rules.books_payments_once and is_administrators(state, account, payment)):
         return
     keys = state.administrator_keys
+    same_key = keys.executed(account.account_id, payment.request_id)
     # The preview of a retry gets here too, so the sender's own key does not count.
-    earlier = [one for one in keys.executed(account.account_id, payment.request_id) if one[0] != payment.by]
+    earlier = [(sender, result) for sender, result in same_key if sender != payment.by]
     earlier += keys.executed(account.account_id, first_deposit_key(payment.request_id))
     for user_id, first in earlier:
         if first.ref.startswith(CASH):
