@@ -4,7 +4,7 @@ import { render, type ComponentType } from 'preact'
 import { useEffect } from 'preact/hooks'
 import './core/axis' // with `bars`, for the terminal and the reports; in a chunk of their own, they would cost a request
 import './core/bars'
-import { ignoreRepeatedCommands } from './core/intention'
+import { ignoreRepeatedCommands } from './core/buttons'
 import { startReports } from './core/reports'
 import { route } from './core/route'
 import { about, retryImport, discover, shareLogin, sessionExpired, token, user, visiting } from './core/session'

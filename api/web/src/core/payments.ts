@@ -5,7 +5,8 @@
  */
 import type { Flow } from './api'
 import { exactMoney, formatTime } from './format'
-import { Declined, callOnce, forgetAttempts } from './intention'
+import { callOnce, forgetAttempts } from './idempotency'
+import { Declined } from './questions'
 import { ApiError, call } from './session'
 import { t } from './words'
 

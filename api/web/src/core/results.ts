@@ -1,5 +1,5 @@
 /** The result of the user's last action. It appears under the ticket, or as a toast if that line is not in view. */
-import { holdButton } from './intention'
+import { holdButton } from './buttons'
 import { notifications, notify } from './notifications'
 import { privateSignal } from './storage'
 import { t } from './words'

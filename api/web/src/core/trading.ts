@@ -1,6 +1,6 @@
 /** Order requests. New orders carry an idempotency key, so a retry never duplicates them. */
 import type { Conditional, Order, OrderResult, Position } from './api'
-import { withKey } from './intention'
+import { withKey } from './idempotency'
 import { ApiError, UnknownOutcome, call, newId } from './session'
 import { account, heldPositions, instruments, orders, priceIn, tick, workingOrders } from './state'
 import { orderSide, t, type Word } from './words'

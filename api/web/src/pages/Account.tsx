@@ -1,7 +1,7 @@
 /** Funds page: balances, deposits, withdrawals, bank transfers and transactions. */
 import { useAccountRead } from '../core/accountRead'
 import type { Account as AccountSummary, Flow } from '../core/api'
-import { callOnce, resultText } from '../core/intention'
+import { callOnce, resultText } from '../core/idempotency'
 import { pay } from '../core/payments'
 import { useDebouncedChange, usePages, useQuery } from '../core/queries'
 import { exactMoney, formatTime, money, percent, trend, signed } from '../core/format'

@@ -1,7 +1,7 @@
 /** Login, registration and password reset. On a demo, one button creates a user with a funded account. */
 import { useState } from 'preact/hooks'
 import type { About, Contest, LoginAnswer } from '../core/api'
-import { callOnce } from '../core/intention'
+import { callOnce } from '../core/idempotency'
 import { useQuery } from '../core/queries'
 import { go, route } from '../core/route'
 import { call, sessionExpired, newId, ApiError, setToken } from '../core/session'

@@ -1,6 +1,7 @@
 /** The state of an action that reports its result beside its button. */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { Declined, holdButton } from '../core/intention'
+import { holdButton } from '../core/buttons'
+import { Declined } from '../core/questions'
 import { notify } from '../core/notifications'
 import { user } from '../core/session'
 import { t } from '../core/words'

@@ -1,7 +1,7 @@
 /** Generic command form, with validation, a result line and a typed confirmation for irreversible actions. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { confirmAfterUnknown } from '../core/intention'
+import { confirmAfterUnknown } from '../core/idempotency'
 import { ApiError, UnknownOutcome } from '../core/session'
 import { me } from '../core/state'
 import { parseNumber } from '../core/tables'

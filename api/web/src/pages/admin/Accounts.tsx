@@ -1,6 +1,6 @@
 /** Account administration: positions, trades, statements, funds, freezes and limits. */
 import type { AccountRow, Order, Position } from '../../core/api'
-import { resultText } from '../../core/intention'
+import { resultText } from '../../core/idempotency'
 import { pay } from '../../core/payments'
 import { usePages, useQuery } from '../../core/queries'
 import { exactMoney, money, percent } from '../../core/format'

@@ -2,7 +2,7 @@
 import { useEffect, useState } from 'preact/hooks'
 import type { About, Contest, TradingDay } from '../../core/api'
 import { formatTime } from '../../core/format'
-import { callOnce } from '../../core/intention'
+import { callOnce } from '../../core/idempotency'
 import { useQuery } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { filter, go, route } from '../../core/route'

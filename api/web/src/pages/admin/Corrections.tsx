@@ -10,7 +10,7 @@ import type {
   TradeBust,
 } from '../../core/api'
 import { exactMoney, money, signed } from '../../core/format'
-import { callOnce } from '../../core/intention'
+import { callOnce } from '../../core/idempotency'
 import { pay } from '../../core/payments'
 import { filter, route } from '../../core/route'
 import { call } from '../../core/session'

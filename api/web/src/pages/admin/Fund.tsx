@@ -1,7 +1,7 @@
 /** The insurance fund, and the accounts that owe money. */
 import type { FundPage } from '../../core/api'
 import { money } from '../../core/format'
-import { confirmOrStop } from '../../core/intention'
+import { confirmOrStop } from '../../core/questions'
 import { useQuery, type QueryState } from '../../core/queries'
 import { runAction } from '../../core/results'
 import { call } from '../../core/session'

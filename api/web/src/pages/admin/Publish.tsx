@@ -1,6 +1,6 @@
 /** Publish and withdraw announcements. */
 import type { Announcement } from '../../core/api'
-import { callOnce, resultText } from '../../core/intention'
+import { callOnce, resultText } from '../../core/idempotency'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { call } from '../../core/session'

@@ -1,6 +1,6 @@
 /** Risk administration: risk levels, alerts, liquidations and the insurance fund. */
 import type { Alert, Contest, Liquidation, MarginSummary, RiskParameters, RiskRow } from '../../core/api'
-import { callOnce, resultText } from '../../core/intention'
+import { callOnce, resultText } from '../../core/idempotency'
 import { useQuery, useChannel } from '../../core/queries'
 import { formatTime, money, percent } from '../../core/format'
 import { remarkText } from '../../core/remarks'

@@ -1,7 +1,7 @@
 /** User administration: roles, freezes and password resets. */
 import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
-import { callOnce } from '../../core/intention'
+import { callOnce } from '../../core/idempotency'
 import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { go, href, route } from '../../core/route'

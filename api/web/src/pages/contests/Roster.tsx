@@ -1,7 +1,7 @@
 /** Entering a roster: paste or choose it, check how it was read, and create the users and accounts. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { Contest, Entrant, Roster as Read, RosterRow } from '../../core/api'
-import { holdButton } from '../../core/intention'
+import { holdButton } from '../../core/buttons'
 import { runAction } from '../../core/results'
 import { ApiError, call, newId } from '../../core/session'
 import { base64, describe } from '../../core/tables'

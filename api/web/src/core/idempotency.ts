@@ -1,18 +1,13 @@
-/**
- * One intention acts once. `callOnce` makes a retry safe, and `holdButton` absorbs a second click or Enter.
- *
- * `Form`, `useAction` and `runAction` already hold their button, so a page only has to send its writes with `callOnce`.
- */
+/** Idempotency keys for the pages' writes. With `callOnce`, a retry never executes a request twice. */
 import { formatTime } from './format'
 import { notify } from './notifications'
+import { confirmOrStop } from './questions'
 import { ApiError, UnknownOutcome, call, newId, unansweredKeys, user } from './session'
 import { checksumOf, removeAttempt, storeAttempt, storedAttempts, type Attempt } from './unanswered'
 import { t } from './words'
 
 const RESEND_MS = 600_000 // later, the exchange may have evicted the key, or the user may mean a second payment
 const DAY_MS = 24 * 3_600_000
-const HOLD_MS = 700 // after the response; longer than a slow double click
-const NEVER_TWICE = '.buy, .sell, .once, .remove, td button, .ends button' // these ignore the second click of a double click
 
 interface OrderOptions {
   topic: unknown[] // the terms that a retry keeps, even if its price follows the market
@@ -26,22 +21,8 @@ interface PaymentOptions {
 
 const ordersInFlight = new Set<string>() // by key; a trader does not wait for one order before she sends the next
 const tabAttempts = new Map<number, Attempt>() // by checksum; this tab still lacks an answer that another tab has got
-const releases = new Set<() => void>() // of the held buttons whose work has ended
-let pressed: Element | null = null // the button whose click is being handled
 let logins = 0 // counts logins and logouts, but not the renewals of a token
 user.subscribe(() => logins++)
-
-/** The user has declined a confirmation. A form then keeps its values. */
-export class Declined extends Error {
-  constructor(message = t('declined')) {
-    super(message)
-  }
-}
-
-/** Ask a question. Throws Declined unless the user agrees. */
-export function confirmOrStop(question: string): void {
-  if (!confirm(question)) throw new Declined()
-}
 
 export const confirmAfterUnknown = (time_ms: number): void =>
   confirmOrStop(t('confirmAfterUnknown', formatTime(time_ms * 1e6, 'moment')))
@@ -133,53 +114,4 @@ export function callOnce<T>(path: string, body: object, payment?: PaymentOptions
     })
   }
   return withKey(path, body, send, undefined, payment?.confirmedAfter)
-}
-
-/** Cover a button's place, where another button may appear before the user's second click. */
-function cover(button: Element): HTMLElement {
-  const { left, top, width, height } = button.getBoundingClientRect()
-  const shield = document.createElement('div')
-  shield.className = 'shield'
-  Object.assign(shield.style, { left: `${left}px`, top: `${top}px`, width: `${width}px`, height: `${height}px` })
-  shield.onmousedown = (event) => event.preventDefault() // keeps the focus
-  return document.body.appendChild(shield)
-}
-
-/** Do the work of the button that was just pressed. That button and its place take no click until shortly afterwards. */
-export async function holdButton<T>(work: () => Promise<T>): Promise<T> {
-  const button = pressed
-  if (!button) return work()
-  const shield = cover(button)
-  button.ariaDisabled = 'true' // unlike `disabled`, this keeps the focus
-  try {
-    return await work()
-  } finally {
-    const release = () => {
-      if (releases.delete(release)) button.ariaDisabled = null
-      shield.remove()
-    }
-    releases.add(release)
-    setTimeout(release, HOLD_MS)
-  }
-}
-
-/** Ignore a click on a held button, a double click on a command, and an Enter key that is kept down. Call it once. */
-export function ignoreRepeatedCommands(): void {
-  const drop = (event: Event) => {
-    event.preventDefault()
-    event.stopPropagation()
-  }
-  const click = (event: MouseEvent) => {
-    const target = event.target as Element
-    const button = target.closest('button')
-    if (button?.ariaDisabled || (event.detail > 1 && target.closest(NEVER_TWICE))) return drop(event)
-    pressed = button
-    setTimeout(() => (pressed = null))
-  }
-  const keydown = (event: KeyboardEvent) => {
-    if (event.repeat && event.key === 'Enter' && !(event.target instanceof HTMLTextAreaElement)) drop(event)
-  }
-  addEventListener('click', click, true)
-  addEventListener('keydown', keydown, true)
-  addEventListener('input', () => releases.forEach((release) => release()), true) // an edit starts a new intention
 }
