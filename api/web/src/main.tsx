@@ -26,6 +26,7 @@ const PARTS: Record<'terminal' | 'others' | 'tools' | 'console', () => Promise<P
 const PUBLIC_PAGES = ['cluster', 'words'] // pages that need no login
 const MARKET_PAGES = ['trade', 'market', ''] // pages that render before the account data has loaded
 const ACCOUNT_PAGES = ['orders', 'trades', 'positions', 'conditional', 'batch', 'curve', 'statements'] // pages that need an account
+const TOOL_PAGES = ['announcements', 'batch', 'costs', 'curve', 'query', 'rankings', 'words'] // in a bundle of their own
 const IDLE_MS = 2_000
 
 const pages = signal<Pages>({})
@@ -40,7 +41,7 @@ async function load(part: keyof typeof PARTS): Promise<void> {
 
 function partOf(page: string): keyof typeof PARTS {
   if (page === 'trade') return 'terminal'
-  if (['batch', 'query', 'words'].includes(page)) return 'tools'
+  if (TOOL_PAGES.includes(page)) return 'tools'
   return /^(contest$|ctp$|admin\/)/.test(page) ? 'console' : 'others'
 }
 
