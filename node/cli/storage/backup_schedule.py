@@ -196,7 +196,7 @@ def run_drill(
     if done.gap is not None:
         raise BackupError(
             f"the drill failed: the shipped log lacks entries {done.gap[0]} to {done.gap[1]}, so a restore of "
-            f"{done.name} stops at entry {done.log_index}; see docs/backups.md#the-shipped-log-has-a-gap"
+            f"{done.name} stops at entry {done.log_index}; see docs/backups-reference.md#the-shipped-log-has-a-gap"
         )
 
 
