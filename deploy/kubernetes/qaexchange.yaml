@@ -1,4 +1,4 @@
-# A three-node qaexchange cluster. See docs/containers.md.
+# A three-node qaexchange cluster. See docs/kubernetes-manifest.md.
 apiVersion: v1
 kind: Service
 metadata:

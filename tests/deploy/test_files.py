@@ -60,7 +60,7 @@ def test_ports_paths_and_names_match_the_product() -> None:
     assert nodes["spec"]["serviceName"] == service["metadata"]["name"]
     assert for_clients["spec"]["selector"] == labels and not for_clients["spec"].get("publishNotReadyAddresses")
     assert [(one["port"], ports[one["targetPort"]]) for one in for_clients["spec"]["ports"]] == [(API_PORT, API_PORT)]
-    assert f"--public {for_clients['metadata']['name']}," in (ROOT / "docs/containers.md").read_text("utf-8")
+    assert f"--public {for_clients['metadata']['name']}," in (ROOT / "docs/kubernetes-manifest.md").read_text("utf-8")
     known = {route.path for route in ROUTES}
     assert {
         container[probe]["httpGet"]["path"] for probe in ("startupProbe", "livenessProbe", "readinessProbe")

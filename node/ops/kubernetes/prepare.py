@@ -78,7 +78,7 @@ def _check_no_volumes(claims: list[str], release: Release) -> None:
     if claims:
         raise SecretsError(
             f"the volume {claims[0]} exists, but the Secret {release.keys} does not, and new keys would not fit its "
-            "data. Create the Secret from your copy; see docs/kubernetes.md#move-from-the-plain-manifest"
+            "data. Create the Secret from your copy; see docs/kubernetes-manifest.md#move-to-the-chart"
         )
 
 
