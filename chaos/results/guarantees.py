@@ -1,6 +1,6 @@
 """The guarantees that a chaos run can put to the test, and how a verdict words their counts.
 
-`chaos.checkers.coverage` does the counting. docs/chaos.md has the same table.
+`chaos.checkers.coverage` does the counting. docs/chaos-reference.md has the same table.
 """
 
 from __future__ import annotations

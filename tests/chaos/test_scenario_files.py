@@ -22,7 +22,7 @@ from node.cli import main
 from node.host.errors import ConfigError
 
 ROOT = Path(__file__).parents[2]
-PAGES = ("chaos.md", "chaos-scenarios.md", "chaos-program.md")
+PAGES = ("chaos.md", "chaos-scenarios.md", "chaos-program.md", "chaos-reference.md")
 MANUAL = "".join((ROOT / "docs" / page).read_text("utf-8") for page in PAGES)
 KILL = '# mine\n[[faults]]\nfault = "kill"\nat = 5\n\n[[faults]]\n'
 PAUSE = KILL + 'fault = "pause"\n'
