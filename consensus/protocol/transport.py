@@ -107,7 +107,7 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         # if true, even responses that commit nothing wake the consensus loop
         self.awaits_answers: Callable[[], bool] = lambda: True
         self.on_copy: Callable[[], None] = wake  # a follower's acknowledgement may commit an entry
-        self.on_append: Callable[[int], None] = lambda _: wake()  # an append was accepted; gets the size of its entries
+        self.on_append: Callable[[], None] = wake  # an append was accepted
         self.held = 0  # every reachable member has the log up to this index, so it may be trimmed (`snapshots`)
         self.heard_snapshotting: Callable[[], None] = lambda: None  # a peer says that it is writing a snapshot
         # a follower passes on a request for a transfer: the target or None, and a command to log first
@@ -406,13 +406,11 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
             following = self.following = Following(peer.member.name, term)
         following.sequence = frame.sequence
         following.commit_index = max(following.commit_index, message["commit_index"])
-        size = 0
-        for command, _, _ in message["entries"]:
-            size += len(command)
-        if not size and self._is_known(message, following):
+        is_heartbeat = not message["entries"]
+        if is_heartbeat and self._is_known(message, following):
             following.owed = True
             self._acknowledge()
-            self.on_append(0)
+            self.on_append()
             return
         verified = guards.rebase(self._journal, message)
         self._inject(peer, message)
@@ -423,9 +421,9 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
         following.owed = True
         # Entries are acknowledged after their sync. A heartbeat is acknowledged at once with the durable index, so that
         # a slow disk does not look like a dead node.
-        if not size or self._journal.durable_index >= following.verified:
+        if is_heartbeat or self._journal.durable_index >= following.verified:
             self._acknowledge()
-        self.on_append(size)
+        self.on_append()
 
     def _is_known(self, heartbeat: Message, following: Following) -> bool:
         """Return True if a heartbeat would change nothing in PySyncObj, which already follows this leader and has its

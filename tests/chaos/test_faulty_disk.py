@@ -196,10 +196,13 @@ async def test_a_sync_that_hangs_in_aio_blocks_no_task_and_makes_nothing_durable
         syncs.on_report = reported.set
         monkeypatch.setattr(os, "fdatasync", lambda _: pytest.fail("a thread has synced"))
         disk.change(sync_s=3.0)
-        syncs.kick(patient=True)
-        await trio.sleep(0.1)
-        assert wal.durable_position < position
-        await reported.wait()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(syncs.watch)
+            syncs.kick(patient=True)
+            await trio.sleep(0.1)
+            assert wal.durable_position < position
+            await reported.wait()
+            nursery.cancel_scope.cancel()
         assert wal.durable_position == position
         assert await syncs.stop()
     finally:

@@ -10,7 +10,6 @@ import pytest
 import trio
 
 from consensus.errors import ConsensusError, NoQuorum, NotLeader, OutcomeUnknown, Overloaded
-from consensus.loop import pacing
 from consensus.network.links import Links
 from consensus.ports import Receipt
 from tests.consensus.cluster import cluster, until
@@ -35,7 +34,6 @@ async def test_three_nodes_commit_in_order_exactly_once_with_one_digest(tmp_path
 async def test_followers_that_pause_between_entries_apply_everything_in_order(tmp_path, monkeypatch):
     has_input = mock.Mock(return_value=True)
     monkeypatch.setattr(Links, "has_input", has_input)
-    monkeypatch.setattr(pacing, "_PAUSES_S", 100.0)
     async with cluster(tmp_path) as nodes:
         await nodes.start()
         sent = []

@@ -1,8 +1,9 @@
-"""A steady cluster saves work per entry: it takes short steps, sends to a majority first and applies in groups."""
+"""A steady cluster saves work per entry: it takes short steps, sends to a majority first and gathers commands."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -13,6 +14,7 @@ from chaos.sim.clock import virtual_time
 from chaos.sim.node import SimNode
 from consensus.core import Core
 from consensus.flow_control import fanout
+from consensus.monitoring import health
 from tests.consensus.manual_cluster import HEARTBEAT_MS, Simulation
 
 
@@ -53,6 +55,20 @@ class Steady:
                 simulation.collect()
                 simulation.deliver(node.name, leader.name, 99)
         leader.step()
+
+    def commit_slowly(self, clients: int, commands: int = 1, took_s: float = 0.001) -> None:
+        """Commit one entry with `commands` from each client, which takes the leader `took_s` to apply."""
+        apply = self.leader.machine.apply
+
+        def apply_slowly(*entry: Any) -> Any:
+            self.simulation.clock.seconds += took_s
+            return apply(*entry)
+
+        for _ in range(clients):
+            self.leader.core.propose([b"x"] * commands, self.outcomes.append, 5.0)
+        with mock.patch.object(self.leader.machine, "apply", apply_slowly):
+            self.advance(0)
+        assert len(self.outcomes) == clients
 
     def holders(self) -> list[SimNode]:
         return [node for node in self.followers if node.journal.durable_index == self.leader.journal.last_index]
@@ -122,66 +138,44 @@ def test_new_commands_do_not_postpone_the_fallback_to_all_followers(steady: Stea
     assert len(steady.outcomes) > 1
 
 
-def test_three_commands_get_an_entry_each_and_those_behind_them_share_one(steady: Steady) -> None:
-    before = steady.leader.journal.last_index
-    for _ in range(10):
-        steady.propose()
-    assert steady.leader.journal.last_index == before + 3
-    steady.advance(0.0005)
-    assert steady.leader.journal.last_index == before + 4
-
-
-@pytest.mark.parametrize("more_arrive", [True, False])
-@pytest.mark.parametrize("round_trip_s", [0.0005, HEARTBEAT_MS / 1000], ids=["short step", "full step"])
-def test_a_busy_leader_reads_new_requests_before_its_next_entry(
-    steady: Steady, more_arrive: bool, round_trip_s: float
-) -> None:
-    core, journal, clock = steady.leader.core, steady.leader.journal, steady.simulation.clock
-    steady.leader.core.propose([b"x"] * 20, lambda _: core.propose([b"y"], steady.outcomes.append, 5.0), 5.0)
-    steady.leader.step()
+def test_an_entry_waits_for_three_quarters_of_the_clients_that_were_answered(steady: Steady) -> None:
+    steady.commit_slowly(20)
+    journal = steady.leader.journal
     before = journal.last_index
-    clock.seconds += round_trip_s
-    with mock.patch.object(steady.leader, "step"):
-        steady.advance(0)
-    core.propose([b"z"], steady.outcomes.append, 5.0)
-    with mock.patch.object(core._pacing, "_appended_at", clock()):  # the entry was appended just now
-        steady.leader.step()
-    assert len(steady.leader.machine.commands) == 20
-    assert (journal.last_index, core.batch.queued) == (before, 2)
-    if more_arrive:
+    for _ in range(14):
         steady.propose()
-    else:
-        assert core.next_step() <= clock() + 0.001
-        clock.seconds = core.next_step()
-        steady.leader.step()
-    assert (journal.last_index, core.batch.queued) == (before + 1, 0)
-
-
-def test_a_slow_leader_gathers_longer_but_not_without_limit(steady: Steady) -> None:
-    journal, clock = steady.leader.journal, steady.simulation.clock
-    apply = steady.leader.machine.apply
-
-    def apply_slowly(*entry: Any) -> Any:
-        clock.seconds += 0.01
-        return apply(*entry)
-
-    with mock.patch.object(steady.leader.machine, "apply", apply_slowly):
-        steady.propose()
-        steady.advance(0.0005)
-    steady.propose(3)
-    before = journal.last_index
-    steady.propose()
-    clock.seconds += 0.011
-    steady.leader.step()
     assert journal.last_index == before
-    clock.seconds += 0.002
+    steady.propose()
+    assert (journal.last_index, steady.leader.core.batch.queued) == (before + 1, 0)
+
+
+@pytest.mark.parametrize("is_full", [False, True], ids=["short step", "full step"])
+@pytest.mark.parametrize(("took_s", "wait_s"), [(0.001, 0.003), (0.004, HEARTBEAT_MS / 4000)])
+def test_an_entry_waits_only_briefly_for_clients_that_stay_away(steady, took_s, wait_s, is_full):
+    core, journal, clock = steady.leader.core, steady.leader.journal, steady.simulation.clock
+    steady.commit_slowly(20, took_s=took_s)
+    before = journal.last_index
+    if is_full:
+        core._wake()
+    steady.propose()
+    assert journal.last_index == before
+    assert core.next_step() - clock() == pytest.approx(wait_s, abs=1e-4)
+    clock.seconds = core.next_step()
     steady.leader.step()
     assert journal.last_index == before + 1
 
 
+@pytest.mark.parametrize("commands", [1, 50])
+def test_a_lone_client_never_waits(steady: Steady, commands: int) -> None:
+    steady.commit_slowly(1, commands)
+    before = steady.leader.journal.last_index
+    steady.propose()
+    assert steady.leader.journal.last_index == before + 1
+
+
 def test_only_the_first_gathered_command_and_a_full_entry_wake_the_leader(steady: Steady) -> None:
     core = steady.leader.core
-    steady.propose(3)
+    steady.commit_slowly(200)
     with mock.patch.object(core, "_wake_driver") as wake:
         for _ in range(99):
             core.propose([b"x"], steady.outcomes.append, 5.0)
@@ -192,26 +186,52 @@ def test_only_the_first_gathered_command_and_a_full_entry_wake_the_leader(steady
 
 def test_commands_do_not_wait_for_a_distant_majority(steady: Steady) -> None:
     core: Core = steady.leader.core
+    steady.commit_slowly(1, took_s=0.0007)
     before = steady.leader.journal.last_index
     steady.propose(3)
     steady.propose()
     assert steady.leader.journal.last_index == before + 1
-    assert core.next_step() - steady.simulation.clock() <= 0.0021
+    assert core.next_step() - steady.simulation.clock() == pytest.approx(0.0021, abs=1e-4)
     steady.simulation.clock.seconds = core.next_step()
     steady.leader.step()
     assert steady.leader.journal.last_index == before + 2
 
 
-def test_a_follower_applies_a_stream_of_entries_in_groups_and_the_last_ones_too(steady: Steady) -> None:
-    applied = set()
-    for _ in range(50):
+def test_a_follower_applies_each_entry_when_it_has_synced_the_next_and_needs_few_full_steps(steady: Steady) -> None:
+    full_steps = set()
+    for count in range(1, 51):
         steady.propose()
         steady.advance(0.001)
-        applied.add(len(steady.holders()[0].machine.commands))
+        follower = max(steady.followers, key=lambda node: node.journal.durable_index)
+        assert len(follower.machine.commands) == count - 1
+        full_steps.add(follower.core.stepped_at)
     assert len(steady.outcomes) == 50
-    assert 2 < len(applied) < 10
+    assert 2 <= len(full_steps) <= 4
     steady.advance(0.02)
     assert [len(node.machine.commands) for node in steady.followers] == [50, 50]
+
+
+def test_a_follower_with_a_hung_disk_applies_nothing_and_notices_the_wait(steady: Steady) -> None:
+    follower, clock = steady.followers[0], steady.simulation.clock
+    began = clock()
+    with mock.patch.object(follower, "finish_sync"):
+        for _ in range(10):
+            steady.propose(fanout.HELD_COMMANDS_MAX)
+            steady.advance(0.001)
+            steady.advance(HEARTBEAT_MS / 1000)
+            assert clock() - follower.core.stepped_at < HEARTBEAT_MS / 1000
+    assert len(steady.outcomes) == 10
+    assert follower.machine.commands == []
+    assert follower.core.health.unsynced_s() > clock() - began - health.SAMPLE_S - HEARTBEAT_MS / 1000
+
+
+def test_a_leader_blocks_on_its_disk_only_if_it_needs_no_follower(steady: Steady, tmp_path: Path) -> None:
+    assert not steady.leader.core.awaits_only_disk()
+    assert all(node.core.awaits_only_disk() for node in steady.followers)
+    with closing(Simulation(tmp_path / "alone", 1, "a")) as alone:
+        alone.run_calmly(1.0)
+        (leader,) = alone.leaders()
+        assert leader.core.awaits_only_disk()
 
 
 def test_an_idle_cluster_keeps_its_lease_with_few_full_steps(steady: Steady) -> None:
@@ -257,21 +277,14 @@ def follower_with_backlog(steady: Steady, entries: int, commands: int) -> SimNod
     return follower
 
 
-@pytest.mark.parametrize(
-    ("commands", "has_input", "applied"),
-    [
-        pytest.param(1, True, 1, id="a message waits"),
-        pytest.param(1, False, 5, id="no message"),
-        pytest.param(10, True, 50, id="large entries"),
-    ],
-)
-def test_a_follower_pauses_between_small_entries_for_a_message(steady, commands, has_input, applied):
-    follower = follower_with_backlog(steady, 5, commands)
-    follower.core.offer_pause = lambda: has_input
+@pytest.mark.parametrize(("arrives_after", "applied"), [(0, 0), (2, 2), (9, 5)])
+def test_a_follower_pauses_before_an_entry_for_a_message(steady, arrives_after, applied):
+    follower = follower_with_backlog(steady, 5, 1)
+    follower.core.offer_pause = lambda: len(follower.machine.commands) >= arrives_after
     follower.step()
     assert len(follower.machine.commands) == applied
     is_due_at_once = follower.core.next_step() <= steady.simulation.clock()
-    assert is_due_at_once == (applied == 1)
+    assert is_due_at_once == (applied < 5)
 
 
 def test_a_follower_catches_up_although_messages_never_stop(steady):
@@ -282,7 +295,7 @@ def test_a_follower_catches_up_although_messages_never_stop(steady):
         follower.step()
         applied.append(len(follower.machine.commands))
         steady.simulation.clock.seconds += 0.008
-    assert applied == [1, 2, 3, 20]
+    assert applied == [0, 0, 0, 20]
 
 
 def test_a_leader_never_pauses_between_entries(steady):

@@ -15,7 +15,7 @@ START = 100.0
 
 @pytest.fixture
 def batch():
-    return SimpleNamespace(queued=0, in_flight=0, waiting=0)
+    return SimpleNamespace(queued=0, in_flight=0, waiting=0, acknowledged=0)
 
 
 def paced(batch, election_min_ms=300):
@@ -81,23 +81,38 @@ def test_later_commits_do_not_postpone_the_commit_notice(leader):
     assert not leader.owes_commit_notice and not leader.broadcast_due(START + 0.02)
 
 
+def answer(leader, batch, commands, submissions, took_s=0.001):
+    """Apply an entry, which ends at `START`."""
+    batch.acknowledged += submissions
+    leader.applied(commands, START - took_s, START)
+
+
+def submit(leader, batch, commands):
+    batch.queued += commands
+    batch.waiting += commands
+    return leader.submitted()
+
+
 @pytest.mark.parametrize(
-    ("queued", "in_flight", "round_trip_s", "wait_s"),
+    ("circulating", "queued", "in_flight", "round_trip_s", "wait_s"),
     [
-        pytest.param(0, 0, 0.0, inf, id="nothing is queued"),
-        pytest.param(1, 0, 0.0, 0.0, id="idle leader"),
-        pytest.param(2, 1, 0.0, 0.0, id="a few commands"),
-        pytest.param(1, 3, 0.0, 0.002, id="more than a few with those in flight"),
-        pytest.param(99, 1, 0.0, 0.002, id="behind an entry"),
-        pytest.param(100, 1, 0.0, 0.0, id="enough commands"),
-        pytest.param(100, 8, 0.0, inf, id="too many entries in flight"),
-        pytest.param(1, 0, 0.08, 0.0, id="idle leader on a long link"),
-        pytest.param(1, 1, 0.08, 0.01, id="a few commands on a long link"),
-        pytest.param(100, 1, 0.08, 0.01, id="spread over the round trip"),
-        pytest.param(500, 1, 0.08, 0.0, id="full entry on a long link"),
+        pytest.param(1, 0, 0, 0.0, inf, id="nothing is queued"),
+        pytest.param(1, 1, 0, 0.0, 0.0, id="a lone command"),
+        pytest.param(1, 1, 1, 0.0, 0.0, id="two commands"),
+        pytest.param(1, 1, 3, 0.0, 0.003, id="few of the waiting commands"),
+        pytest.param(48, 35, 0, 0.0, 0.003, id="less than three quarters"),
+        pytest.param(48, 36, 0, 0.0, 0.0, id="three quarters"),
+        pytest.param(1000, 99, 1, 0.0, 0.003, id="behind an entry"),
+        pytest.param(1000, 100, 1, 0.0, 0.0, id="enough commands"),
+        pytest.param(1, 100, 8, 0.0, inf, id="too many entries in flight"),
+        pytest.param(1, 1, 0, 0.08, 0.0, id="idle leader on a long link"),
+        pytest.param(1, 1, 1, 0.08, 0.01, id="a few commands on a long link"),
+        pytest.param(1, 100, 1, 0.08, 0.01, id="spread over the round trip"),
+        pytest.param(1, 500, 1, 0.08, 0.0, id="full entry on a long link"),
     ],
 )
-def test_how_long_commands_are_gathered(leader, batch, queued, in_flight, round_trip_s, wait_s):
+def test_how_long_commands_are_gathered(leader, batch, circulating, queued, in_flight, round_trip_s, wait_s):
+    answer(leader, batch, circulating, circulating)
     leader.appended(START)
     batch.queued = queued
     batch.in_flight = in_flight
@@ -108,32 +123,51 @@ def test_how_long_commands_are_gathered(leader, batch, queued, in_flight, round_
     assert leader.next_short_step() == pytest.approx(START + min(wait_s, 0.04))
 
 
-@pytest.mark.parametrize(("took_s", "wait_s"), [(0.0001, 0.002), (0.002, 0.006), (1.0, 0.012)])
+@pytest.mark.parametrize(("took_s", "wait_s"), [(0.0001, 0.0003), (0.002, 0.006), (1.0, 0.01)])
 def test_a_slow_leader_gathers_longer_up_to_a_limit(leader, batch, took_s, wait_s):
-    batch.queued = batch.in_flight = 2
-    batch.waiting = 4
-    leader.applied(1, took_s)
-    leader.applied(0, 0.0)  # a step that applies nothing does not count
+    answer(leader, batch, 48, 16, took_s)
+    assert not submit(leader, batch, 3)
     assert leader.gathered_at() - START == pytest.approx(wait_s)
 
 
-def test_a_busy_leader_waits_for_new_requests_until_its_next_step(leader, batch):
-    batch.queued = batch.waiting = 1
-    leader.applied(10, 0.0001)
-    assert leader.gathered_at() == START + 0.001 and leader.gathering_ends()
-    leader.begin_step()
-    assert leader.is_gathered(START) and not leader.gathering_ends()
+def test_commands_that_waited_behind_an_entry_count_as_circulating(leader, batch):
+    submit(leader, batch, 8)
+    answer(leader, batch, 40, 40)
+    assert not submit(leader, batch, 27)
+    assert submit(leader, batch, 1)
 
 
-def test_a_follower_applies_after_25_ms_or_16_kb(batch):
+@pytest.mark.parametrize("clients", [1, 3])
+def test_small_requests_after_large_ones_wait_only_until_all_clients_are_back(leader, batch, clients):
+    answer(leader, batch, 500, clients)
+    assert [submit(leader, batch, 1) for _ in range(clients)] == [False] * (clients - 1) + [True]
+    assert leader.is_gathered(START)
+
+
+def test_earlier_commits_do_not_postpone_the_next_entry_while_another_is_in_flight(leader, batch):
+    leader.appended(START - 0.003)
+    batch.in_flight = batch.waiting = 5
+    submit(leader, batch, 1)
+    answer(leader, batch, 10, 10)
+    assert leader.gathered_at() == pytest.approx(START)
+
+
+def test_a_fast_leader_does_not_use_up_its_entries_early_in_a_round_trip(leader, batch):
+    answer(leader, batch, 10, 10, took_s=0.0001)
+    leader.appended(START)
+    leader.round_trip_s = 0.012
+    batch.in_flight = batch.waiting = 5
+    submit(leader, batch, 1)
+    assert leader.gathered_at() - START == pytest.approx(0.0015)
+
+
+def test_a_busy_follower_takes_a_full_step_in_each_heartbeat_interval_and_after_an_event(batch):
     follower = paced(batch)
+    assert not follower.only_applying_due(START)
     follower.begin_full_step(START)
-    follower.received(16_383)
-    assert not follower.has_enough_to_apply() and not follower.has_waited_to_apply(START + 0.024)
-    follower.received(1)
-    assert follower.has_enough_to_apply() and follower.has_waited_to_apply(START + 0.025)
-    follower.begin_full_step(START + 0.025)
-    assert not follower.has_enough_to_apply() and not follower.has_waited_to_apply(START + 0.025)
+    assert follower.only_applying_due(START + 0.039) and not follower.only_applying_due(START + 0.04)
+    follower.require_full_step()
+    assert not follower.only_applying_due(START)
 
 
 def test_an_idle_follower_steps_with_the_last_heartbeat_before_its_timer(batch):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 import trio
@@ -184,55 +184,51 @@ def test_backlog_rejects_commands_and_builds_rows_inline_at_twice_the_limit(
     assert site.history.index == log[-1][0]
 
 
-async def turns_until_stored(site, entries):
-    """Apply entries, and return the history's index at each turn that another task gets while the rows are built."""
-    indexes = []
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(site.history.run)
-        site.apply(entries)
-        nursery.start_soon(site.history.reached, entries[-1][0])
-        while site.history.waiting:
-            indexes.append(site.history.index)
-            await trio.lowlevel.checkpoint()
-        nursery.cancel_scope.cancel()
-    return indexes
-
-
 @pytest.fixture
 def small_batch(monkeypatch):
-    """Fewer commands than end a batch. A short slice holds one entry, and a full slice all of them."""
-    monkeypatch.setattr(store, "SHORT_SLICE_S", 0.0)
-    monkeypatch.setattr(store, "SHORT_SLICES_FOR_S", 100.0)
+    """Entries whose rows are all built in one time slice."""
     monkeypatch.setattr(store, "SLICE_S", 100.0)
     entries = run(21, 150)[1]
     assert len(entries) > 15
-    monkeypatch.setattr(store, "GATHERED_COMMANDS", sum(len(commands) for _, _, commands in entries) + 1)
     return entries
 
 
-async def test_other_tasks_run_within_a_small_batch_and_see_all_of_its_rows_or_none(tmp_path, small_batch, sites):
-    sites += [Site(tmp_path / "sliced" / "history"), Site(tmp_path / "whole" / "history")]
-    sliced, whole = sites
-    indexes = await turns_until_stored(sliced, small_batch)
-    assert len(indexes) >= len(small_batch) - 1
-    assert set(indexes) == {0}
+def test_rows_that_are_built_in_spare_time_are_the_same_and_appear_together(tmp_path, small_batch, sites):
+    sites += [Site(tmp_path / "spare" / "history"), Site(tmp_path / "whole" / "history")]
+    spare, whole = sites
+    for entry in small_batch:
+        spare.apply([entry])
+        spare.history.use_spare_time(lambda: False)
+        assert not spare.candles.is_behind
+    assert spare.history.index == 0
     whole.apply(small_batch)
-    assert sliced.rows() == whole.rows() != []
+    assert spare.rows() == whole.rows() != []
+    assert spare.history.waiting == 0
 
 
-@pytest.mark.parametrize("limit", ["GATHERED_COMMANDS", "SHORT_SLICES_FOR_S"])
-async def test_a_large_or_late_batch_gets_full_slices(tmp_path, small_batch, sites, monkeypatch, limit):
-    monkeypatch.setattr(store, limit, 0)
+@pytest.mark.parametrize(
+    ("pauses", "slice_s", "built"),
+    [([True], 100.0, 0), ([False, False, True], 100.0, 2), ([False], 0.0, 1)],
+    ids=["a message waits", "a message arrives", "the slice ends"],
+)
+def test_spare_time_ends_with_a_message_or_a_time_slice(
+    tmp_path, small_batch, sites, monkeypatch, pauses, slice_s, built
+):
+    monkeypatch.setattr(store, "SLICE_S", slice_s)
     sites.append(Site(tmp_path))
-    assert len(await turns_until_stored(sites[0], small_batch)) < 10
+    sites[0].apply(small_batch)
+    sites[0].history.use_spare_time(mock.Mock(side_effect=pauses))
+    assert len(sites[0].history._rows._notes) == len(small_batch) - built
 
 
-async def test_a_failure_between_short_slices_stops_the_task_and_stores_nothing(tmp_path, small_batch, sites):
+async def test_a_failure_in_spare_time_stops_the_task_and_stores_nothing(tmp_path, small_batch, sites):
     sites.append(Site(tmp_path))
     site = sites[0]
-    site.history._cpu = SimpleNamespace(yield_core=lambda: site.history._failed(OSError("the disk failed")))
     site.apply(small_batch)
-    with pytest.raises(OSError, match="the disk failed"):
+    with mock.patch.object(site.history._rows._recorder, "observe", side_effect=OSError("a row is lost")):
+        site.history.use_spare_time(lambda: False)
+    site.history.use_spare_time(lambda: False)
+    with pytest.raises(OSError, match="a row is lost"):
         await site.history.run()
     assert site.history.index == 0
 
