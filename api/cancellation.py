@@ -33,6 +33,15 @@ def serving_client(descriptor: int) -> Iterator[None]:
         _client.reset(before)
 
 
+def departure_check() -> Callable[[], bool]:
+    """Return a function that tells any task whether the current task's client has disconnected.
+
+    Unlike `while_connected`, it takes no file and no task, so it suits thousands of long waits.
+    """
+    descriptor = _client.get()
+    return lambda: descriptor is not None and is_abandoned(descriptor)
+
+
 async def while_connected[T](work: Callable[[], Awaitable[T]]) -> T:
     """Run `work`, and cancel it if the client disconnects. The result of completed work is never dropped.
 

@@ -19,7 +19,7 @@ from api.identity.mail import Mailer
 from api.identity.seals import Seals
 from api.identity.tokens import TokenKeys
 from api.limits.concurrency import ConcurrencyLimiter
-from api.limits.defaults import USER_WAITING_CONSUMERS_MAX, WAITING_CONSUMERS_MAX
+from api.limits.defaults import CONSUMER_RETRY_MS, USER_WAITING_CONSUMERS_MAX, WAITING_CONSUMERS_MAX
 from api.monitoring.server_errors import ServerErrors
 from api.ports import (
     BackupsPort,
@@ -89,7 +89,11 @@ class HistorySources:
     changes: ChangesPort
     waiting_consumers: ConcurrencyLimiter = field(
         default_factory=partial(
-            ConcurrencyLimiter, "requests wait for changes", WAITING_CONSUMERS_MAX, USER_WAITING_CONSUMERS_MAX
+            ConcurrencyLimiter,
+            "requests wait for changes",
+            WAITING_CONSUMERS_MAX,
+            USER_WAITING_CONSUMERS_MAX,
+            retry_ms=CONSUMER_RETRY_MS,
         )
     )
     repair_source: RepairSourcePort  # serves rows to members that lack them

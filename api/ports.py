@@ -125,6 +125,7 @@ class Requester:
     routine: bool = False
     administrator: bool = False
     wait_s: float = math.inf  # the longest wait for a slot that the caller accepts
+    is_bulk: bool = False  # one page of a long download, so other queries may overtake it
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,6 +35,7 @@ TABLES: Final = (
 )
 BY_NUMBER: Final = {table.number: table for table in TABLES}
 ROWS_PER_PIECE: Final = 512
+STORED_ROW_BYTES: Final = 100  # about the size of a row in a row block
 
 Stored = tuple[bytes, bytes]  # a key and a value of the storage engine
 Selection = Mapping[str, list[str] | None]  # table -> the accounts whose rows are wanted, or None for all rows
@@ -61,12 +62,23 @@ START: Final = Entry(0, 0)  # before the first change
 def entry_of(stored: Stored) -> Entry:
     """Return the log entry that wrote a stored value. Raises UnreadableRow."""
     key, value = stored
+    if value[:2] == BLOCK_START:
+        try:
+            block = decode_block(value)  # leaves its many rows encoded
+        except MALFORMED as error:
+            raise BY_NUMBER[key[0]].unreadable(error) from error
+        return Entry(block.log_index, block.timestamp)
     _, index, _, time_ns, *_ = BY_NUMBER[key[0]].decode(value)[0]
     return Entry(index, time_ns)
 
 
 def index_of(stored: Stored) -> int:
     return keys.tail_of(stored[0])[0]
+
+
+def estimate_rows(value: bytes) -> int:
+    """Estimate the number of rows in a stored value without decoding it."""
+    return max(1, len(value) // STORED_ROW_BYTES)
 
 
 def account_of(key: bytes) -> bytes:

@@ -167,7 +167,9 @@ async def _forward(services: Services, route: Route, request: HttpRequest, trace
         request = dataclasses.replace(request, traceparent=trace.traceparent)
     mutating = route.access is Access.WRITE
     send = partial(services.forwarder.to_leader, request, mutating=mutating, may_stream=route.produces != JSON)
-    with services.forwarding.enter(request.address):
+    may_wait = route.query is ChangesQuery and request.arguments.get("wait_ms", "0") != "0"
+    slots = services.forwarded_waits if may_wait else services.forwarding
+    with slots.enter(request.address):
         # The leader cancels a long query when its client disconnects, so pass the disconnect on.
         return _relayed(services, await (send() if route.method == "GET" or mutating else while_connected(send)))
 
@@ -314,6 +316,8 @@ async def _serve(
     history_pages.begin_request(principal)
     if route.access is Access.READ:  # the response reflects at least this index
         headers["X-Applied-Index"] = str(services.context.machine.index)
+    holder = principal.user_id if principal is not None else member or request.address
+    slot = holder, route.relief
     call = Call(
         services,
         principal,
@@ -327,10 +331,10 @@ async def _serve(
         request.authorization,
         trace,
         header_key,
+        slot,
     )
     administrator = principal is not None and principal.may(request_cost.EXEMPT_PERMISSION)
-    holder = principal.user_id if principal is not None else member or request.address
-    with services.in_flight.enter((holder, route.relief), administrator=administrator):
+    with services.in_flight.enter(slot, administrator=administrator):
         metered = principal is not None or route.allow.market_data
         try:
             if route.access is Access.READ and metered and not administrator:

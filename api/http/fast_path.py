@@ -37,7 +37,7 @@ from api.http.origins import preflight_response
 from api.http.sending import send_in_pieces
 from api.http.tls import ClientStream, receive_at_once, send_at_once
 from api.identity import forwarded
-from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S
+from api.limits.defaults import HEAD_BYTES_MAX, KEEP_ALIVE_S, LINGER_S, SEND_PIECE_BYTES
 from api.limits.pacing import PACED_MAX
 from api.rest.route import JSON, Access, Route
 from api.services import Services
@@ -270,11 +270,10 @@ class FastPathServer:
                     return bytes(buffer)
             request = _http_request(head, address, bytes(buffer[begin:stop]))
             del buffer[:stop]
-            response = await respond(request)
             if head.closes:
-                await self._send_last(stream, response)
+                await self._send_last(stream, await respond(request))
                 return None
-            await self._send(stream, response)
+            await self._send(stream, await respond(request))  # no variable keeps a large response while idle
             if self._closing:
                 return None
             if buffer:  # other clients go before a pipelined request
@@ -317,12 +316,13 @@ class FastPathServer:
         head = "".join([f"{name.lower()}: {value}\r\n" for name, value in response.headers.items()])
         if body or response.status != HTTPStatus.NO_CONTENT:  # RFC 9110, 8.6
             head += f"content-length: {len(body)}\r\n"
-        data = b"HTTP/1.1 %d \r\n%bdate: %b\r\n\r\n%b" % (response.status, head.encode("latin-1"), self._now(), body)
+        start = body[:SEND_PIECE_BYTES]  # the rest is not copied, because a slow reader keeps it in memory for long
+        data = b"HTTP/1.1 %d \r\n%bdate: %b\r\n\r\n%b" % (response.status, head.encode("latin-1"), self._now(), start)
         sent = send_at_once(stream, data)
-        if sent == len(data):
+        if sent == len(data) and len(start) == len(body):
             return
         try:
-            await send_in_pieces(stream, data[sent:])
+            await send_in_pieces(stream, memoryview(data)[sent:], memoryview(body)[len(start) :])
         except trio.TooSlowError:
             raise trio.BrokenResourceError("the client did not read a response in time") from None
 

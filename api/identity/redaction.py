@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from api.errors import Malformed
 from node.exchange.codec import SECRET_FIELDS, describe_command
 from node.exchange.commands import Command
+from node.exchange.texts import is_printable
 
 # A key with at least half of its secret, or a signed JSON Web Token.
 CREDENTIAL: Final = re.compile(
@@ -49,13 +50,21 @@ def without_credentials(value: Any) -> Any:
 
 
 def check_names(command: Command) -> None:
-    """Raise Malformed if a command has a key or a token in a field that cannot be redacted."""
+    """Raise Malformed if a command has a key or a token in a field that cannot be redacted, or if its request id
+    has a control character, which exports would pass on.
+    """
     for field in _NAMES:
         if CREDENTIAL.search(getattr(command, field, "")):
             raise Malformed(
                 f"{field}: must not contain an API key or a token, because it is stored as it is",
                 zh=f"{field} 会原样保存，不能包含 API 密钥或令牌",
             )
+    request_id = getattr(command, "request_id", "")
+    if not is_printable(request_id):
+        raise Malformed(
+            f"request_id: must not contain control characters, got {request_id!r}",
+            zh=f"request_id 不能包含控制字符：{request_id!r}",
+        )
 
 
 def redacted(command: Command) -> Command:

@@ -28,7 +28,7 @@ class ConcurrencyLimiter:
     Slots are counted per holder: a user, or the IP address of an unauthenticated client.
     """
 
-    def __init__(self, what: str, limit: int, holder_limit: int = 0) -> None:
+    def __init__(self, what: str, limit: int, holder_limit: int = 0, *, retry_ms: int = RETRY_MS) -> None:
         """Create a limiter. `holder_limit` is the maximum per user or address, or 0 for none.
 
         `what` describes the slots in error messages, for example "requests are in progress".
@@ -36,27 +36,42 @@ class ConcurrencyLimiter:
         self.limit = limit
         self.count = 0
         self._what = what
+        self._retry_ms = retry_ms
         self._holder_limit = holder_limit or 2 * limit  # 0 means no limit: twice the total is never reached
         self._of: dict[Hashable, int] = {}
 
     @contextmanager
     def enter(self, holder: Hashable, *, administrator: bool = False) -> Iterator[None]:
-        """Hold one concurrent request slot during the `with` block.
+        """Hold one concurrent request slot during the `with` block. Raises as `acquire` does."""
+        self.acquire(holder, administrator=administrator)
+        try:
+            yield
+        finally:
+            self.release(holder)
 
-        Raises Unavailable if no slot is available to this user or IP address.
-        """
+    @contextmanager
+    def suspend(self, holder: Hashable) -> Iterator[None]:
+        """Give a slot up during the `with` block, and then take it back, even beyond the limit."""
+        self.release(holder)
+        try:
+            yield
+        finally:
+            self.count += 1
+            self._of[holder] = self._of.get(holder, 0) + 1
+
+    def acquire(self, holder: Hashable, *, administrator: bool = False) -> None:
+        """Take a slot. Raises Unavailable if none is available to this user or IP address."""
         own = self._of.get(holder, 0)
         if self.count >= self.limit or own >= self._holder_limit:
             self._check(own, administrator)
         self.count += 1
         self._of[holder] = own + 1
-        try:
-            yield
-        finally:
-            self.count -= 1
-            self._of[holder] -= 1
-            if not self._of[holder]:
-                del self._of[holder]
+
+    def release(self, holder: Hashable) -> None:
+        self.count -= 1
+        own = self._of.pop(holder)
+        if own > 1:
+            self._of[holder] = own - 1
 
     def _check(self, own: int, administrator: bool) -> None:
         whole = self.limit + spare(self.limit)
@@ -71,4 +86,4 @@ class ConcurrencyLimiter:
         else:
             allowed = f"the limit is {self.limit}, or {whole} for clients with fewer than {LIGHT_USER_SLOTS} requests"
         text = f"{self.count} {self._what}, {own} of them yours; {allowed}"
-        raise Unavailable(OVERLOADED, text, retry="after_ms", retry_after_ms=RETRY_MS)
+        raise Unavailable(OVERLOADED, text, retry="after_ms", retry_after_ms=self._retry_ms)

@@ -8,8 +8,9 @@ from __future__ import annotations
 from typing import Final
 
 REQUESTS_IN_FLIGHT_MAX: Final = 512
-WAITING_CONSUMERS_MAX: Final = 128  # requests that wait for the change feed; they are among those in flight
+WAITING_CONSUMERS_MAX: Final = 1_024  # requests that wait for the change feed; they do not count as in flight
 USER_WAITING_CONSUMERS_MAX: Final = 16
+CONSUMER_RETRY_MS: Final = 3_000  # long, because consumers retry for ever, and each refusal costs CPU time
 UPLOADS_MAX: Final = 512  # plus a third in spare and reserved slots; each may hold `body_bytes_max` of memory
 ADDRESS_UPLOADS_MAX: Final = 128  # per address, or per user if authenticated
 FORWARDED_MAX: Final = 512  # requests that a follower has forwarded, or holds until a leader is elected

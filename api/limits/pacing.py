@@ -70,7 +70,7 @@ def has_backlog() -> bool:
 
 
 def defer(close: Callable[[], None]) -> None:
-    """Call a function that closes a connection in one of the next passes."""
+    """Call a function that closes a connection, or wakes its task, in one of the next passes."""
     deferred = _current().deferred
     if not deferred:
         trio.lowlevel.spawn_system_task(_run_deferred, deferred)

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import re
-from contextlib import nullcontext
-from functools import partial
+from dataclasses import replace
 from typing import Final
 
 import msgspec
-import trio
 
-from api.cancellation import while_connected
 from api.change_ports import (
     START,
     TABLES,
@@ -31,11 +28,13 @@ from api.errors import (
     Forbidden,
     Malformed,
     Unauthenticated,
+    Unavailable,
 )
 from api.http.messages import unavailable
 from api.identity.permissions import P, any_of
-from api.limits import request_cost
-from api.ports import QueryRefused, Requester, SettledScope
+from api.limits import pacing, request_cost
+from api.limits.defaults import CONSUMER_RETRY_MS
+from api.ports import OwnQueryLimit, QueryRefused, Requester, Scope, SettledScope
 from api.queries import history_pages
 from api.rest.data import scope_of
 from api.rest.route import Call, Result, Route, read
@@ -63,13 +62,15 @@ async def changes(call: Call) -> Result:
     A cursor that cannot be continued gets `CHANGES_PRUNED`, `CHANGES_MISSING`, `CHANGES_HIDDEN` or `CURSOR_DIVERGED`.
     """
     query: ChangesQuery = call.query
-    select = partial(_selection, call, _tables(query.tables))
-    select()
-    rights = _rights(call)
+    reader = _Reader(call)
+    reader.select()
+    rights = reader.rights
     _check_rights(query, rights)
     try:
-        page = await _read(call, select)
+        page = await _read(call, reader)
     except QueryRefused as refused:
+        if refused.kind == "busy" and not isinstance(refused, OwnQueryLimit):
+            refused.retry_ms = CONSUMER_RETRY_MS
         raise history_pages.error_of(call.context, refused, fixed=True) from None
     except CursorDiverged:
         raise _diverged(query.after) from None
@@ -81,17 +82,40 @@ async def changes(call: Call) -> Result:
     pieces = []
     for piece in page.pieces:
         if query.big_integers == "text":
-            await trio.lowlevel.checkpoint()
+            await pacing.pace()
         pieces.append(big_integers.rewritten(piece) if query.big_integers == "text" else piece)
     rows = msgspec.Raw(b"[%b]" % b",".join(pieces))
     cursor = _format_cursor(call.context.machine, page.last, rights)
     return Result({"changes": rows, "cursor": cursor, "has_more": page.has_more})
 
 
-def _rights(call: Call) -> int:
-    """Return the mask of the restricted tables that the caller sees in full. A change of roles ends the request."""
-    scope = scope_of(call.context.machine, call.principal)
-    return sum(1 << bit for bit, table in enumerate(_RESTRICTED) if table in scope and scope[table] is None)
+class _Reader:
+    """The rows that a request asks for and may see. A waiting request checks them every second, so they are cached."""
+
+    def __init__(self, call: Call) -> None:
+        self.rights = 0  # the mask of the restricted tables that the caller sees in full
+        self._call = call
+        self._names = _tables(call.query.tables)
+        self._access: object = None  # what the selection depends on
+        self._selection: Selection = {}
+
+    def select(self) -> Selection:
+        """Return the rows that the caller may see now. Raises ApiError if the request may not go on."""
+        call = self._call
+        principal = call.principal
+        if not principal.is_valid:  # also after a change of roles
+            raise Unauthenticated("your token or API key was revoked during the request")
+        if call.query.level == "stale":
+            call.services.leadership.require_recent_leader()
+        else:
+            call.services.leadership.require()
+        access = principal.permissions, list(principal.user.accounts)
+        if access != self._access:
+            scope = scope_of(call.context.machine, principal)
+            self._selection = _selection(scope, self._names)
+            self.rights = sum(1 << bit for bit, table in enumerate(_RESTRICTED) if scope.get(table, ()) is None)
+            self._access = access
+        return self._selection
 
 
 def _check_rights(query: ChangesQuery, rights: int) -> None:
@@ -112,13 +136,13 @@ def _check_rights(query: ChangesQuery, rights: int) -> None:
         )
 
 
-async def _read(call: Call, select: partial[Selection]) -> Changes:
+async def _read(call: Call, reader: _Reader) -> Changes:
     parameters: ChangesQuery = call.query
     context = call.context
     principal = call.principal
     is_administrator = principal.may(request_cost.EXEMPT_PERMISSION)
     query = ChangeQuery(
-        Requester(principal.user_id, routine=True, administrator=is_administrator),
+        Requester(principal.user_id, routine=True, administrator=is_administrator, is_bulk=True),
         parameters.limit,
         parameters.wait_ms / 1000,
         skips_pruned=parameters.allow_gaps,
@@ -129,9 +153,22 @@ async def _read(call: Call, select: partial[Selection]) -> Changes:
     after = _parse_cursor(context.machine, parameters.after)
     if parameters.level == "stale" and after[0] > context.machine.index:
         raise unavailable(f"this node has not applied log entry {after[0]} yet; ask the leader")
+    feed = context.history.changes
+    if not query.wait_s:
+        return await feed.read(after, query, reader.select)
     waiting = context.history.waiting_consumers
-    with waiting.enter(principal.user_id, administrator=is_administrator) if parameters.wait_ms else nullcontext():
-        return await while_connected(partial(context.history.changes.read, after, query, select))
+    try:
+        waiting.acquire(principal.user_id, administrator=is_administrator)
+    except Unavailable:
+        page = await feed.read(after, replace(query, wait_s=0), reader.select)
+        if page.row_count or page.has_more:
+            return page
+        raise
+    try:
+        with call.services.in_flight.suspend(call.slot):
+            return await feed.read(after, query, reader.select)
+    finally:
+        waiting.release(principal.user_id)
 
 
 def _tables(text: str) -> list[str]:
@@ -142,15 +179,8 @@ def _tables(text: str) -> list[str]:
     return names
 
 
-def _selection(call: Call, names: list[str]) -> Selection:
-    """Return the rows that the caller asks for and may see now. Raises ApiError if the request may not go on."""
-    if not call.principal.is_valid:
-        raise Unauthenticated("your token or API key was revoked during the request")
-    if call.query.level == "stale":
-        call.services.leadership.require_recent_leader()
-    else:
-        call.services.leadership.require()
-    scope = scope_of(call.context.machine, call.principal)
+def _selection(scope: Scope, names: list[str]) -> Selection:
+    """Return the rows of the named tables, or of all, that are in a user's scope. Raises Forbidden."""
     selection: dict[str, list[str] | None] = {}
     for name in names or TABLES:
         if name in scope:

@@ -164,13 +164,14 @@ def scope_of(machine: Machine, principal: Principal, account_id: str | None = No
     scope: dict[str, list[str] | SettledScope | None] = {}
     named = None if account_id is None else [account_id]
     settled = next(reversed(machine.settlements.results), 0)
+    granted = principal.permissions
     for table, permissions in _ALL.items():
-        if any(principal.may(permission) for permission in permissions):
+        if not granted.isdisjoint(permissions):
             scope[table] = named if table in _OWN else None
-        elif table in _OWN and table not in _PERSONAL and principal.may(P.VIEW_STATISTICS):
-            own = list(principal.user.accounts) if principal.may(_OWN[table]) else []
+        elif table in _OWN and table not in _PERSONAL and P.VIEW_STATISTICS in granted:
+            own = list(principal.user.accounts) if _OWN[table] in granted else []
             scope[table] = SettledScope(settled, own, named)
-        elif table in _OWN and principal.may(_OWN[table]):
+        elif table in _OWN and _OWN[table] in granted:
             own = list(principal.user.accounts)
             scope[table] = own if account_id is None else [one for one in own if one == account_id]
     return scope

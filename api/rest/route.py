@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, Final, TypeVar
@@ -69,6 +69,7 @@ class Call:
     authorization: str | None = None  # the raw header, which is not verified on a public route
     trace: Trace | None = None
     header_key: str = ""  # derived from the Idempotency-Key header, if that stands in for the request's own key
+    slot: Hashable = None  # the holder of this request's slot in `Services.in_flight`
     has_executed: bool = False  # a command of this request has succeeded
 
     @property

@@ -36,7 +36,7 @@ SCENES: Final[Sequence[Scene]] = (
     (staff.play_live, staff.generate_market, staff.cancel_everything),
     (staff.run_contest, staff.play_recording),
     (traders.log_in, traders.trigger_stops, staff.narrow_live_limits),
-    (traders.log_in, staff.expire_contract),
+    (traders.log_in, traders.catch_up_on_changes, staff.expire_contract),
 )
 IDS: Final = {"instrument_id": exchange.COPPER, "product": "cu", "exchange": "SHFE", "contest_id": public_id(1)}
 START: Final = "the start"

@@ -8,12 +8,14 @@ from typing import Any, Final
 
 import pyotp
 
+from api.schemas.changes import LIMIT_MAX
 from api.schemas.trading import BATCH_MAX
 from benchmarks.holds import sockets
 from benchmarks.holds.driver import BY_NAME, TIMERS_S, Driver, require
 from benchmarks.holds.exchange import ACID, COPPER, HELD, MEAL, PASSWORD
 
 REALM: Final = "/auth/realms/shinnytech"
+LAGGED_BATCHES: Final = 20  # each gives 2,000 changes
 # Each read is sent once with each of these queries, or else without one.
 QUERIES: Final[dict[str, list[dict[str, Any]]]] = {
     "GET /api/market/quotes": [{"instruments": ",".join(HELD)}],
@@ -82,6 +84,19 @@ def trade(driver: Driver) -> None:
     send("POST /api/order/read-table")
     send("POST /api/data/query", query_type={"Sql": {"query": "SELECT * FROM fills LIMIT 10000"}})
     send("POST /api/data/export", query_type={"Sql": {"query": "SELECT * FROM orders"}}, query={"format": "json"})
+
+
+def catch_up_on_changes(driver: Driver) -> None:
+    """Read the change feed from before many large batches, while the node still has them in memory."""
+    name = "GET /api/data/changes"
+    cursor = driver.send(name, query={"after": "now"})["cursor"]
+    order = {"instrument_id": MEAL, "direction": "BUY", "offset": "OPEN", "volume": 1, "price": 2_850}
+    for _ in range(LAGGED_BATCHES):
+        _send_batch(driver, "POST /api/order/batch", orders=[order | {"time_condition": "IOC"}] * BATCH_MAX)
+    for user in ("admin", "trader"):
+        for limit in (1_000, LIMIT_MAX):
+            page = driver.send(name, by=user, query={"after": cursor, "limit": limit}, case="behind large batches")
+            require(page["has_more"], "the consumer of the change feed was not behind")
 
 
 def trigger_stops(driver: Driver) -> None:

@@ -2,22 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import Final
+from collections.abc import Callable
+from functools import partial
 
 import trio
 
+from api.cancellation import departure_check, while_connected
 from api.change_ports import ChangeQuery, Changes, Cursor, CursorDiverged
 from node.exchange.machine import Machine
-from node.history.change_tail import Batch, Filter
+from node.history.change_pages import read_page
+from node.history.change_tail import Filter
 from node.history.past_changes import PastChanges
 from node.history.query_pool import QueryPool
 from node.history.store import History
-from storage import changes
-from storage.changes import Entry, Selection, Stored
-
-SLICE_KEYS: Final = 256  # decoded without a pause, on the matching thread
-RECHECK_S: Final = 1.0  # the time between two checks of a waiting consumer's rights
+from storage.changes import Entry, Selection
 
 
 class ChangeFeed:
@@ -48,40 +46,34 @@ class ChangeFeed:
             await self._history.reached(self._machine.index)
         position = after.log_index  # no wanted change lies between `after` and this index
         is_verified = tail.has(after)
+        has_left = departure_check()
+        selection = select()
         while True:
-            selection = select()
+            row_filter = Filter(selection)
             until = min(tail.index, self._machine.index)
             if is_verified and tail.covers(position):
-                page = await _read_batches(tail.batches_after(position), after, Filter(selection), query.limit)
+                page = await read_page(tail.batches_after(position), after, row_filter, query.limit)
             else:
-                page = await self._past.read(after, until, selection, query)
+                page = await while_connected(partial(self._past.read, after, until, selection, query))
                 is_verified = True
-            if page.row_count or page.has_more or trio.current_time() >= deadline:
+            if page.row_count or page.has_more or trio.current_time() >= deadline or has_left():
                 return page
             after = Entry(*page.last)
             position = until
+            passed = None
             if not tail.batches_after(position) and tail.covers(position):
-                with trio.move_on_at(min(deadline, trio.current_time() + RECHECK_S)):
-                    await tail.wait(Filter(selection))
+                is_outdated = partial(_is_outdated, select, selection, has_left)
+                passed = await tail.waiters.wait(row_filter.topics, deadline, is_outdated)
+            awaited = selection
+            selection = select()
+            if passed is not None and passed.log_index > position and selection == awaited:
+                after = passed  # saves a search through all that others did meanwhile
+                position = passed.log_index
 
 
-async def _read_batches(batches: Sequence[Batch], after: Entry, row_filter: Filter, limit: int) -> Changes:
-    """Build a page from the tail's batches, in slices, so that orders need not wait for it."""
-    pieces: list[bytes] = []
-    count = 0
-    rows: list[Stored] = []
-    for number, batch in enumerate(batches, 1):
-        selected = batch.select(row_filter)
-        rows += selected if number > 1 else [row for row in selected if changes.index_of(row) > after.log_index]
-        is_last = number == len(batches)
-        if is_last or len(rows) >= min(SLICE_KEYS, limit - count):
-            decoded = changes.from_stored(rows)
-            is_cut = changes.keep_first_entries(decoded, limit - count)
-            pieces += changes.encode(decoded)
-            count += len(decoded)
-            rows = []
-            if is_cut or (count >= limit and not is_last):
-                return Changes(pieces, count, Entry(decoded[-1].log_index, decoded[-1].timestamp), has_more=True)
-        if not is_last and (number % SLICE_KEYS == 0 or (selected and not rows)):
-            await trio.lowlevel.checkpoint()
-    return Changes(pieces, count, changes.entry_of(batches[-1].rows[-1]) if batches else after, has_more=False)
+def _is_outdated(select: Callable[[], Selection], selection: Selection, has_left: Callable[[], bool]) -> bool:
+    """Return True if a consumer should no longer wait for this selection."""
+    try:
+        return select() != selection or has_left()
+    except Exception:
+        return True  # the consumer's own task calls `select` again, and gets the error

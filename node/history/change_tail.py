@@ -13,8 +13,7 @@ from itertools import chain
 from operator import attrgetter
 from typing import Final
 
-import trio
-
+from node.history.change_waiters import ChangeWaiters, Topic
 from storage import changes, keys
 from storage.changes import BY_NUMBER, START, Entry, Selection, Stored, index_of
 from storage.history import BY_NAME
@@ -34,6 +33,10 @@ class Filter:
         self.accounts = {
             (number, keys.text(account)) for number, accounts in numbered.items() for account in accounts or ()
         }
+
+    @property
+    def topics(self) -> list[Topic]:
+        return [*self.whole_tables, *self.accounts]
 
 
 class Batch:
@@ -73,30 +76,30 @@ class ChangeTail:
         self.floor = 0
         self.index = 0
         self.base: Entry | None = START  # the last entry with a change up to `floor`; None if it is not known
-        self.waiters: dict[trio.Event, Filter] = {}
+        self.waiters = ChangeWaiters(lambda: self.newest)
         self._batches: list[Batch] = []
 
     def restart(self, index: int) -> None:
         """Empty the tail, which continues after log entry `index`."""
+        self.waiters.wake_all()  # they may want rows of the skipped entries
         self._batches = []
         self.bytes = 0
         self.floor = self.index = index
         self.base = None if index else START
 
-    def extend(self, index: int, stored: Iterable[Stored]) -> None:
-        """Add the history rows of the next log entries, up to `index`, and wake the consumers who want them."""
+    def extend(self, index: int, stored: Iterable[Stored]) -> bool:
+        """Add the history rows of the next log entries, up to `index`. Return True if that wakes a consumer."""
         self.index = max(self.index, index)  # a log replay begins before the history's end
         rows = [row for row in stored if row[0][0] in BY_NUMBER]
         if not rows:
-            return
+            return False
+        is_wanted = self.waiters.wake_for(rows)
         batch = Batch(rows)
         self._batches.append(batch)
         self.bytes += batch.size
         if self.bytes > self.bytes_max:
             self._evict()
-        for woken, row_filter in self.waiters.items():
-            if batch.select(row_filter):
-                woken.set()
+        return is_wanted
 
     def _evict(self) -> None:
         count = 0
@@ -127,12 +130,3 @@ class ChangeTail:
     def batches_after(self, after: int) -> Sequence[Batch]:
         """Return the batches that have changes after a log index. The first may also have earlier ones."""
         return self._batches[bisect_right(self._batches, after, key=_LAST) :]
-
-    async def wait(self, row_filter: Filter) -> None:
-        """Wait for the next change that passes the filter."""
-        woken = trio.Event()
-        self.waiters[woken] = row_filter
-        try:
-            await woken.wait()
-        finally:
-            del self.waiters[woken]

@@ -7,7 +7,7 @@ public data together, such as a round's K-lines, and those then run once.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
@@ -33,12 +33,14 @@ class _Shared:
 class QueryQueue:
     """Runs queries within the limits of `slots`. Those that may wait get a slot in order of arrival.
 
-    Each user has one place in the queue. Any other query takes a free slot or is rejected at once.
+    Each user has one place in the queue. Any other query takes a free slot or is rejected at once. Bulk queries
+    enter the queue one at a time, and get only half of its places, so that they keep nobody else out.
     """
 
     def __init__(self, slots: QuerySlots) -> None:
         self._slots = slots
         self._line = trio.StrictFIFOLock()
+        self._bulk_line = trio.StrictFIFOLock()
         self._freed = trio.Event()
         self._users: set[str] = set()  # with a query that came through the queue and has not ended
         self._shared: dict[Hashable, _Shared] = {}  # only until they start, so a result is never older than its request
@@ -46,7 +48,8 @@ class QueryQueue:
     async def run(self, requester: Requester, query: Callable[[], Awaitable[T]], key: Hashable | None = None) -> T:
         """Run `query` in a slot. Queries with the same `key` must have the same result. Raises QueryRefused."""
         user, wait_s = requester.user_id, min(requester.wait_s, WAIT_S)
-        if wait_s <= 0 or not self._slots.may_wait(requester) or user in self._users or len(self._users) >= WAITING_MAX:
+        places = WAITING_MAX // 2 if requester.is_bulk else WAITING_MAX
+        if wait_s <= 0 or not self._slots.may_wait(requester) or user in self._users or len(self._users) >= places:
             with ExitStack() as slot:
                 self._take(slot, requester)
                 return await query()
@@ -78,7 +81,7 @@ class QueryQueue:
 
     async def _wait_for_slot(self, slot: ExitStack, requester: Requester, deadline: float) -> None:
         with trio.move_on_at(deadline):
-            async with self._line:
+            async with self._bulk_line if requester.is_bulk else nullcontext(), self._line:
                 while True:
                     try:
                         return self._take(slot, requester)

@@ -16,7 +16,7 @@ from zlib import crc32
 import polars as pl
 
 from storage import changes, keys
-from storage.changes import START, Change, Entry, Stored
+from storage.changes import START, Change, Entry, Stored, estimate_rows
 from storage.engine.sstable import TableInfo
 from storage.engine.tables import Tables
 from storage.history import BY_NAME
@@ -26,7 +26,6 @@ from storage.queries.jobs import ArchivedChanges, ChangeRange, Header, Job
 from storage.schema import DAY_BYTES, Kind, Table
 
 READ_AHEAD_ROWS: Final = 200_000  # of an archived file, whose every read decodes the whole file
-STORED_ROW_BYTES: Final = 100  # about the size of a row in a row block
 INDEX: Final = pl.col("log_index")
 _SIZES: Final = {"log_index": pl.Int64, "rows": pl.UInt16}
 _KEYS: Final = {**_SIZES, "block": pl.UInt32, "account": pl.UInt32}
@@ -155,10 +154,6 @@ def _entry_and_day(stored: Stored) -> tuple[Entry, int]:
     return changes.entry_of(stored), int.from_bytes(stored[0][1:DAY_BYTES])
 
 
-def _row_count(value: bytes) -> int:
-    return max(1, len(value) // STORED_ROW_BYTES)
-
-
 def _wanted(rows: Sequence[Stored], after: int, until: int, accounts: Collection[str] | None) -> list[Stored]:
     low, high = keys.tail(after + 1, 0), keys.tail(until + 1, 0)
     in_range = [row for row in rows if low <= row[0][-keys.TAIL_BYTES :] < high]
@@ -184,7 +179,7 @@ class _MemoryPart:
     def sizes(self, after: int, until: int, accounts: list[str] | None, limit: int) -> pl.DataFrame:
         rows = _wanted(self._rows, after, until, accounts)[:limit]
         return pl.DataFrame(
-            [list(map(changes.index_of, rows)), [_row_count(value) for _, value in rows]], _SIZES, orient="col"
+            [list(map(changes.index_of, rows)), [estimate_rows(value) for _, value in rows]], _SIZES, orient="col"
         )
 
     def read(self, after: int, until: int, accounts: list[str] | None) -> list[Change]:
@@ -216,7 +211,7 @@ class _StoredPart:
             for block in self._reader().blocks(self._prefix, keys.after(self._prefix)):
                 rows = self._block(block)
                 indexes += map(changes.index_of, rows)
-                counts += [_row_count(value) for _, value in rows]
+                counts += [estimate_rows(value) for _, value in rows]
                 blocks += [block] * len(rows)
                 accounts += [crc32(changes.account_of(key)) for key, _ in rows]
             frame = pl.DataFrame([indexes, counts, blocks, accounts], _KEYS, orient="col").sort("log_index")

@@ -6,14 +6,17 @@ import asyncio
 import sqlite3
 from contextlib import closing
 from decimal import Decimal
+from functools import partial
 
 import pytest
 import trio
 
+from api import server, services
 from examples import sqlite_copy
 from node.exchange.commands import Deposit, OpenAccount, RaiseRules, RevokeTokens, SetRoles
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
+from node.history import change_waiters
 from qaexchange import AsyncClient, Conflict, SyncClient, TrioClient
 from tests.api.exchange import client, exchange
 from tests.api.rest.test_history_queries import traded
@@ -82,6 +85,64 @@ async def test_a_waiting_request_gets_an_account_opened_meanwhile_and_ends_with_
             await node.apply(RevokeTokens(alice), Deposit(opened.account_id, YUAN))
 
 
+async def test_only_a_request_that_would_wait_is_refused_and_waiting_keeps_no_other_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(server, "REQUESTS_IN_FLIGHT_MAX", 1)
+    async with exchange(tmp_path) as cluster, trio.open_nursery() as nursery:
+        node = await cluster.leader()
+        node.context.history.waiting_consumers.limit = 1
+        (alice, _), (bob, his) = [await node.add_trader(name) for name in ("alice", "bob")]
+        cursor = (await page(node, alice, after="now"))["cursor"]
+        nursery.start_soon(partial(page, node, alice, after=cursor, wait_ms=30_000))
+        await until_waiting(node)
+        error = await page(node, bob, 503, after=cursor, wait_ms=30_000)
+        assert error["details"]["retry_after_ms"] >= 2_000
+        await node.apply(Deposit(his, 5 * YUAN))
+        assert len((await page(node, bob, after=cursor, wait_ms=30_000))["changes"]) == 1
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_consumer_who_disconnects_gives_its_place_up(node, monkeypatch):
+    monkeypatch.setattr(change_waiters, "RECHECK_S", 0.01)
+    alice, _ = await node.add_trader("alice")
+    cursor = (await page(node, alice, after="now"))["cursor"]
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(partial(page, node, alice, after=cursor, wait_ms=30_000))
+        await until_waiting(node)
+        nursery.cancel_scope.cancel()
+    with trio.fail_after(25):  # before its wait is over
+        while node.context.history.waiting_consumers.count:  # noqa: ASYNC110
+            await trio.sleep(0.005)
+    assert not node.applied.history.tail.waiters
+
+
+@pytest.mark.integration
+async def test_forwarded_consumers_keep_no_other_request_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(services, "FORWARDED_MAX", 1)
+    async with exchange(tmp_path, 3, forward_to_leader=True) as cluster, trio.open_nursery() as nursery:
+        leader = await cluster.leader()
+        follower, _ = await cluster.followers()
+        alice, _ = await leader.add_trader("alice")
+        cursor = (await page(leader, alice, after="now"))["cursor"]
+        async with client(follower) as http:
+            http.headers.update(leader.headers(alice))
+            nursery.start_soon(http.get, f"{PATH}?after={cursor}&wait_ms=30000")
+            await until_waiting(leader)
+            assert (await http.get("/api/auth/me")).status_code == 200
+            nursery.cancel_scope.cancel()
+
+
+async def test_a_request_id_in_the_feed_has_no_control_character(node):
+    admin, _ = await node.add_trader("root", role=Role.ADMIN)
+    _, account_id = await node.add_trader("ada")
+    async with client(node, admin) as http:
+        for request_id, status in (("wire\n1", 400), ("\x1b[2J", 400), ("a\x85", 400), (' 电汇 1/2,"x" ', 200)):
+            reply = await http.post(
+                "/admin/deposit", json={"account_id": account_id, "amount": 7, "request_id": request_id}
+            )
+            assert reply.status_code == status, reply.text
+            assert status == 200 or "request_id: must not contain control characters" in reply.text
+
+
 async def test_each_bad_cursor_has_its_own_error(tmp_path):
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()
@@ -114,7 +175,7 @@ async def test_the_three_clients_follow_the_feed_through_a_failover(tmp_path):
         def blocking():
             with SyncClient(urls) as one:
                 one.use_token(token)
-                next(page for page in one.iter_changes(follow=True, limit=2) if is_complete(copies[0], page))
+                next(page for page in one.iter_changes(None, follow=True, limit=2) if is_complete(copies[0], page))
 
         async def awaited(kind, copy):
             async with kind(urls) as one:
@@ -123,6 +184,7 @@ async def test_the_three_clients_follow_the_feed_through_a_failover(tmp_path):
                 while not is_complete(copy, await anext(pages)):
                     pass
                 await pages.aclose()
+                assert (await one.changes(None, tables=["funds"])).changes
                 with pytest.raises(Conflict, match="CURSOR_DIVERGED"):
                     await one.changes("1-1")
 

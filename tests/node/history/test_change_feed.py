@@ -18,10 +18,12 @@ from api.spec.changes import Change
 from chaos.checkers.change_oracle import ChangeOracle, difference
 from node.exchange import codec, commands
 from node.exchange.machine import Machine
-from node.history import past_changes
+from node.exchange.types import TimeCondition
+from node.history import change_pages, change_waiters, past_changes
 from node.history.change_feed import ChangeFeed
 from storage import changes
 from storage.changes import START, Entry
+from tests.node.exchange.driver import OPEN, Driver, copper
 from tests.node.exchange.stream import Stream
 from tests.node.history.test_archiver import site
 
@@ -150,6 +152,7 @@ async def test_the_tail_the_engine_and_the_archive_give_the_same_bytes(tmp_path,
 @pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (3, 4, 5))])
 async def test_consumers_get_each_change_once_through_failovers_restarts_and_archiving(tmp_path, seed, monkeypatch):
     monkeypatch.setattr(past_changes, "FILES_MAX", 3)
+    monkeypatch.setattr(change_pages, "GROUP_ROWS", (3, 500)[seed % 2])
     rng = random.Random(seed)
     log = random_log(seed)
     expected = expected_of(log)
@@ -191,6 +194,98 @@ async def test_consumers_get_each_change_once_through_failovers_restarts_and_arc
         assert nodes[0].history.tail.bytes <= 30_000
 
 
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.integration) for seed in (2, 3, 4))])
+async def test_waiting_consumers_get_each_change_once_and_without_delay(tmp_path, log, expected, seed, monkeypatch):
+    """Some waits time out, and some last for ever. The log goes on while pages are built."""
+    monkeypatch.setattr(change_pages, "GROUP_ROWS", 5)
+    monkeypatch.setattr(change_pages, "SLICE_S", 0)
+    rng = random.Random(seed)
+    selections = [ALL, *(random_selection(rng) for _ in range(9))]
+    copies = [[] for _ in selections]
+
+    async def follow(selection, copy):
+        cursor = START
+        while True:
+            page = await one.page(cursor, selection, rng.choice((1, 7, 300)), wait_s=rng.choice((0.001, 600)))
+            copy += decode(b"[%b]" % b",".join(page.pieces))
+            assert page.last >= cursor
+            cursor = page.last
+
+    async with node(tmp_path) as one, trio.open_nursery() as nursery:
+        for pair in zip(selections, copies, strict=True):
+            nursery.start_soon(follow, *pair)
+        first = 0
+        while first < len(log):
+            last = first + rng.choice((1, 1, 2, 30))
+            one.apply(log[first:last])
+            first = last
+            for _ in range(rng.choice((0, 1, 3, 10))):
+                await trio.lowlevel.checkpoint()
+            if rng.random() < 0.1 or first >= len(log):
+                await trio.testing.wait_all_tasks_blocked()
+                so_far = [row for row in expected if row["log_index"] <= one.history.index]
+                for selection, copy in zip(selections, copies, strict=True):
+                    assert not difference(copy, selected(so_far, selection))
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_waiting_consumer_gets_the_rows_of_an_account_that_it_gains(tmp_path, log, expected, monkeypatch):
+    monkeypatch.setattr(change_waiters, "RECHECK_S", 0.01)
+    account_id = next(row for row in expected if row["table"] == "fills")["account_id"]
+    selection = {"fills": []}
+    query = ChangeQuery(Requester("u", True), 20_000, wait_s=600)
+
+    async def trade_and_grant():
+        await trio.testing.wait_all_tasks_blocked()
+        one.apply(log)
+        selection["fills"] = [account_id]
+
+    async with node(tmp_path) as one, trio.open_nursery() as nursery:
+        nursery.start_soon(trade_and_grant)
+        page = await one.feed.read(START, query, selection.copy)
+    assert not difference(decode(b"[%b]" % b",".join(page.pieces)), selected(expected, selection))
+
+
+async def test_a_waiting_consumer_hears_of_the_entries_that_a_snapshot_skips(tmp_path, log):
+    async def install_snapshot():
+        await trio.testing.wait_all_tasks_blocked()
+        for entry in log[100:200]:
+            one.site.machine.apply(*entry)
+        one.history.begin()
+        one.apply(log[200:])
+
+    async with node(tmp_path, log[:100]) as one, trio.open_nursery() as nursery:
+        cursor = (await one.page(START, limit=20_000)).last
+        nursery.start_soon(install_snapshot)
+        with pytest.raises(ChangesMissing):
+            await one.page(cursor, wait_s=600)
+
+
+async def test_a_page_decodes_few_more_rows_than_it_has(tmp_path, monkeypatch):
+    driver = Driver(copper())
+    order = commands.PlaceOrder(
+        driver.account(10**9), "SHFE.cu2701", 1, OPEN, 1, 0, 6_900, time_condition=TimeCondition.IOC
+    )
+    log = [(index, time_ns, [raw]) for index, time_ns, raw in driver.log]
+    index, time_ns, _ = log[-1]
+    batches = [(index + number, time_ns + number, [codec.encode_command(order)] * 200) for number in range(1, 15)]
+    decoded = []
+    from_stored = changes.from_stored
+
+    def counted(stored):
+        rows = from_stored(stored)
+        decoded.append(len(rows))
+        return rows
+
+    monkeypatch.setattr(changes, "from_stored", counted)
+    async with node(tmp_path, log + batches) as one:
+        page = await one.page(START, {"orders": None}, limit=300)
+        assert (page.row_count, page.has_more) == (400, True)
+        assert sum(decoded) <= 800
+        assert (await one.page(page.last, {"orders": None}, limit=20_000)).row_count == 13 * 400
+        assert max(decoded) <= 1_600
+
+
 async def test_a_waiting_consumer_needs_one_query_after_a_restart_and_then_none(tmp_path, log, expected):
     fill = [row for row in expected if row["table"] == "fills"][-1]
     before = [entry for entry in log if entry[0] < fill["log_index"]]
@@ -210,7 +305,7 @@ async def test_a_waiting_consumer_needs_one_query_after_a_restart_and_then_none(
             assert one.history.tail.waiters
             one.apply(log[len(before) :])
         assert pages[0].row_count
-        assert (one.queries, one.history.tail.waiters) == (1, {})
+        assert (one.queries, len(one.history.tail.waiters)) == (1, 0)
 
 
 async def test_a_cursor_survives_a_restore_only_if_its_entry_does(tmp_path, log, expected):

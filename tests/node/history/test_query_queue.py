@@ -24,7 +24,7 @@ class Pool:
         self.started: list[str] = []
         self.results: dict[str, object] = {}
 
-    async def ask(self, user, *, key=None, seconds=0.1, routine=True, name="") -> trio.CancelScope:
+    async def ask(self, user, *, key=None, seconds=0.1, routine=True, name="", is_bulk=False) -> trio.CancelScope:
         async def query():
             self.started.append(user)
             place = len(self.started)
@@ -34,7 +34,8 @@ class Pool:
         async def run(scope):
             with scope:
                 try:
-                    self.results[name or user] = await self.queue.run(Requester(user, routine), query, key)
+                    requester = Requester(user, routine, is_bulk=is_bulk)
+                    self.results[name or user] = await self.queue.run(requester, query, key)
                 except QueryRefused as refused:
                     self.results[name or user] = refused.kind
 
@@ -51,6 +52,15 @@ class Pool:
 async def pool(nursery, autojump_clock):
     autojump_clock.autojump_threshold = 0.01  # so that `wait_all_tasks_blocked` returns before time passes
     return Pool(nursery)
+
+
+async def test_many_bulk_queries_keep_no_other_query_out(pool, monkeypatch):
+    monkeypatch.setattr(query_queue, "WAITING_MAX", 60)
+    for number in range(60):
+        await pool.ask(f"U{number}", seconds=1, is_bulk=True)
+    await pool.ask("trader")
+    await trio.sleep(WAIT_S)
+    assert pool.results["trader"] == 4  # after the two that were running, and the one in the queue
 
 
 async def test_a_class_is_served_in_order_of_arrival(pool):

@@ -26,7 +26,7 @@ _decode: Final = msgspec.json.Decoder(ChangePage, float_hook=Decimal).decode
 
 def changes(
     caller: Caller,
-    after: str = "",
+    after: str | None = None,
     *,
     tables: Sequence[str] = (),
     limit: int = PAGE_SIZE,
@@ -39,7 +39,7 @@ def changes(
     the client's timeout. `iter_changes` fetches page after page.
     """
     names = tables if isinstance(tables, str) else ",".join(tables)
-    query = {"after": after, "tables": names, "limit": limit, "wait_ms": wait_ms, "level": caller.level}
+    query = {"after": after or "", "tables": names, "limit": limit, "wait_ms": wait_ms, "level": caller.level}
     query["allow_gaps"] = "true" if allow_gaps else "false"
     request = Request("GET", f"/api/data/changes?{urlencode(query)}", "changes", share=QUESTION)
     response = yield from caller.session.call(request, caller.deadline + wait_ms / 1000)

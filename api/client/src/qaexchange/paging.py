@@ -101,7 +101,7 @@ class Iterators:
 
     def iter_changes(
         self,
-        after: str = "",
+        after: str | None = None,
         *,
         tables: Sequence[str] = (),
         limit: int = CHANGES_PER_PAGE,
@@ -110,7 +110,7 @@ class Iterators:
     ) -> ChangePages:
         """Iterate over the pages of changes after the cursor `after`, in commit order, each change exactly once.
 
-        The loop ends when it has caught up. With `follow`, it waits for new changes instead, and outlasts outages of
-        any length. A page may have only a new cursor.
+        Without a cursor, it starts on the exchange's first day. The loop ends when it has caught up. With `follow`, it
+        waits for new changes instead, and outlasts outages of any length. A page may have only a new cursor.
         """
-        return ChangePages(self, after, tables, limit, follow, allow_gaps)
+        return ChangePages(self, after or "", tables, limit, follow, allow_gaps)
