@@ -139,7 +139,8 @@ class StrictProtocol(H11Protocol):
             await self.can_read.set()
 
     def _owes_response(self) -> bool:
-        return self.stream is not None and self.connection.their_state in (h11.DONE, h11.MUST_CLOSE)
+        is_http = self.stream is not None and self._kind is not Kind.WEBSOCKET
+        return is_http and self.connection.their_state in (h11.DONE, h11.MUST_CLOSE)
 
     async def _check_protocol(self, event: h11.Request) -> None:
         self._kind = self._kind_of(self._strict.request_bytes)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import socket
 import struct
 from pathlib import Path
@@ -16,6 +17,7 @@ from websockets.frames import Frame, Opcode
 
 from api.backend.publishing import private
 from api.backend.publishing.hub import Hub
+from api.http import framing
 from api.queries import state as queries_state
 from api.sockets.encoding import Update
 from api.ws import private_events, session
@@ -26,6 +28,7 @@ from node.exchange.commands import CancelAll, Command, Deposit, OpenAccount, Pla
 from node.exchange.machine import Machine
 from node.views.candles import Candles
 from node.views.quotes import Quotes
+from tests.api.client.real import until
 from tests.api.exchange import COPPER, Node, exchange, order
 from tests.api.sockets import Trader
 from tests.node.exchange.driver import YUAN, copper
@@ -203,6 +206,25 @@ async def test_resending_stops_when_the_client_disconnects(node: Node, monkeypat
         while len(gathered) < 2 or node.hub.sockets:  # noqa: ASYNC110 (no event tells it)
             await trio.sleep(0.01)
     assert len(gathered) < 10
+
+
+@pytest.mark.usefixtures("server")
+async def test_a_session_ends_when_its_client_closes_without_a_close_frame(node, monkeypatch):
+    monkeypatch.setattr(framing, "HALF_CLOSED_S", math.inf)  # only an HTTP client may still expect a response
+    alice, _ = await node.add_trader("alice")
+    async with await trio.open_tcp_stream("127.0.0.1", node.port) as stream:
+        await stream.send_all(
+            b"GET /ws HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
+            b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
+            b"Authorization: Bearer %s\r\n\r\n" % node.token(alice).encode()
+        )
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 101 ")
+        await until(lambda: node.hub.sockets)
+        await stream.send_eof()
+        with trio.fail_after(30):
+            received = b"".join([data async for data in stream])
+    assert b"SILENT" not in received, "the session lasted until its pings went unanswered"
+    await until(lambda: not node.hub.sockets)
 
 
 async def test_resuming_from_an_evicted_event_sends_a_reset(node: Node) -> None:
