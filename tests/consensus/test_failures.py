@@ -49,6 +49,18 @@ async def test_a_peer_that_is_not_on_loopback_is_not_dialled(tmp_path: Path) -> 
         await replica(tmp_path, members=there).run()
 
 
+async def test_a_new_leader_stays_caught_up_if_it_loses_its_majority_at_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("consensus.core.EXPIRY_S", 3_600.0)  # no periodic check comes in between
+    async with cluster(tmp_path) as nodes:
+        await nodes.start()
+        name = await nodes.leader()
+        leader = nodes.replicas[name]
+        await until(lambda: leader.status().caught_up)
+        await nodes.stop(*(other for other in nodes.replicas if other != name))
+        await until(lambda: leader.status().reachable == 1)
+        assert leader.status().caught_up
+
+
 async def test_a_port_in_use_is_named(tmp_path: Path) -> None:
     (me,) = members(1)
     with socket.socket() as taken:
