@@ -95,6 +95,7 @@ def attach(
             printer = ProgressPrinter(console, status)
             on_unhealed = partial(_print_unhealed, console)
             trio.run(run_on_cluster, config, seconds, seed, to, printer, admin_token, file, on_unhealed)
+            _print(console, "", "  checking the responses and the log, which can take half as long as the run")
             status.update("judging")
             outcome = judge(to, console)
     except KeyboardInterrupt:

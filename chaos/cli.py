@@ -311,9 +311,10 @@ def attach(
         raise typer.BadParameter(f"--duration: a number from 1 to 86,400 is required, not {duration}")
     to = _new(report)
     config = find_config(config, {})  # a forgotten variable must not aim the test at another cluster
+    os.environ.pop(credentials.URL, None)  # nor send the administrator's password there
     loaded = running_config(load_config(config))
     faults = None if file is None else load(file, [node.name for node in loaded.nodes])
-    if faults is not None or confirm is not None or not loaded.api.open_registration:
+    if faults is not None or confirm is not None or not _is_open_to_all(loaded):
         _confirm_cluster(loaded, confirm, has_faults=faults is not None)
     try:
         token = _admin_token(loaded, user)
@@ -322,6 +323,11 @@ def attach(
     _interrupt_on_sigterm()
     seconds = duration or (30 if faults is None else 0)
     raise typer.Exit(campaign.attach(loaded, seconds, seed, to, Console(), token, faults))
+
+
+def _is_open_to_all(config: ClusterConfig) -> bool:
+    """Return True if anybody may register and deposit practice money, as the test clients do."""
+    return config.api.open_registration and config.accounts.self_service_funding
 
 
 def _confirm_cluster(config: ClusterConfig, name: str | None, *, has_faults: bool) -> None:
@@ -347,7 +353,7 @@ def _confirm_cluster(config: ClusterConfig, name: str | None, *, has_faults: boo
 def _admin_token(config: ClusterConfig, user: str | None) -> str:
     """Return an administrator's token, or an empty string if there is no such login and the test clients need none."""
     path = config.path
-    if user is not None or not (config.accounts.self_service_funding and config.api.open_registration):
+    if user is not None or not _is_open_to_all(config):
         with credentials.connected(path, user=user, operates=True, timeout_s=60) as client:
             if credentials.MANAGE_CLUSTER not in client.me().permissions:
                 raise RequestFailed(f"this command needs an administrator, and {client.me().username} is not one")

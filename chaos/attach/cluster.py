@@ -18,13 +18,21 @@ LOOK_TIMEOUT_S: Final = 10.0
 def running_config(config: ClusterConfig) -> ClusterConfig:
     """Return the configuration with the cluster's own members, and its rules for registration and deposits. Blocks.
 
-    Raises ConfigError if no node confirms the cluster's name, or if another cluster answers at a member's address.
+    Raises ConfigError if no node confirms the cluster's name, or if another cluster answers at any of the addresses.
     """
-    config = with_members(config, look_once(config, LOOK_TIMEOUT_S))
+    config = with_members(config, _look(config))
+    return with_settings(config, _look(config).views)
+
+
+def _look(config: ClusterConfig) -> Overview:
     overview = look_once(config, LOOK_TIMEOUT_S)
-    if not overview.views or any(result.is_of_another_cluster for result in overview.results):
+    if not overview.views or has_another_cluster(overview):
         raise ConfigError(f"cannot test the cluster {config.id}, so nothing was done: {problems(overview.results)}")
-    return with_settings(config, overview.views)
+    return overview
+
+
+def has_another_cluster(overview: Overview) -> bool:
+    return any(result.is_of_another_cluster for result in overview.results)
 
 
 def with_members(config: ClusterConfig, overview: Overview) -> ClusterConfig:

@@ -8,6 +8,7 @@ A copy that stops before the run's end would look like lost data. So the copies 
 
 import shutil
 import ssl
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -21,12 +22,16 @@ from consensus.log.log_records import LogEntryRecord
 from consensus.log.recovery import LOG_DIRECTORY
 from node.backup.archive import BackupError, open_archive
 from node.host.config.loader import ClusterConfig, NodeConfig
+from qaexchange import ClientError, TrioClient
+from storage.errors import DirectoryInUse, WriteFailed
+from storage.files import DirectoryLock
 
 ROUTE: Final = "/admin/cluster/log"
 UNFINISHED: Final = "log.part"  # in the run directory
 INTERVAL_S: Final = 2.0  # a node keeps 20,000 entries behind its snapshot by default
 TIMEOUT_S: Final = 15.0  # for each read
 LAST_ATTEMPTS: Final = 3
+RENEWAL_S: Final = 60.0  # between two calls of the administrator's client, which renews its token when that is due
 
 
 class DownloadFailed(Exception):
@@ -35,7 +40,18 @@ class DownloadFailed(Exception):
 
 def remote_nodes(config: ClusterConfig) -> list[NodeConfig]:
     """Return the nodes whose log is not on this machine."""
-    return [node for node in config.nodes if not any((config.node_dir(node.name) / LOG_DIRECTORY).glob("*.wal"))]
+    return [node for node in config.nodes if not _is_in_use(config.node_dir(node.name) / LOG_DIRECTORY)]
+
+
+def _is_in_use(log_directory: Path) -> bool:
+    """Return True if a running node holds this log. Any other may be left over from an earlier cluster."""
+    try:
+        DirectoryLock(log_directory).release()
+    except DirectoryInUse:
+        return True
+    except WriteFailed:  # it does not exist, or belongs to another user
+        return False
+    return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,16 +132,21 @@ def _verify(path: Path) -> _Piece:
 class LogDownloader:
     """Call `start` before the clients start, keep `run` running, and call `finish` once the nodes have caught up."""
 
-    def __init__(self, nodes: list[NodeConfig], token: str, trust: ssl.SSLContext | None, to: Path) -> None:
+    def __init__(self, nodes: list[NodeConfig], admin: TrioClient, trust: ssl.SSLContext | None, to: Path) -> None:
         self._to = to
+        self._admin = admin
         self._http = httpx.AsyncClient(
-            headers={"Authorization": f"Bearer {token}"},
+            auth=self._authorize,
             timeout=TIMEOUT_S,
             limits=httpx.Limits(max_keepalive_connections=0),  # a fault would leave dead ones
             trust_env=False,
             verify=trust or True,
         )
         self._logs = {node.name: NodeLog(node, self._http, to / UNFINISHED) for node in nodes}
+
+    def _authorize(self, request: httpx.Request) -> httpx.Request:
+        request.headers["Authorization"] = f"Bearer {self._admin.token}"
+        return request
 
     async def aclose(self) -> None:
         shutil.rmtree(self._to / UNFINISHED, ignore_errors=True)
@@ -153,6 +174,10 @@ class LogDownloader:
         async with trio.open_nursery() as nursery:
             for log in self._logs.values():
                 nursery.start_soon(follow, log)
+            while self._logs:
+                await trio.sleep(RENEWAL_S)
+                with suppress(ClientError):
+                    await self._admin.me()
 
     async def finish(self) -> list[str]:
         """Download the rest of each log. Return the reason for each node whose log is left out."""

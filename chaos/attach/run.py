@@ -12,7 +12,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from chaos.attach.cluster import raft_settings
+from chaos.attach.cluster import has_another_cluster, raft_settings
 from chaos.attach.faults import Injector, NotHealed
 from chaos.attach.file import FaultFile
 from chaos.attach.logs import LogDownloader, remote_nodes
@@ -25,7 +25,7 @@ from chaos.run import COMMAND, recorded
 from chaos.workload import Size
 from node.host.config.loader import ClusterConfig
 from node.host.security import client_tls
-from node.host.status.cluster_status import NodeView, StatusPoller
+from node.host.status.cluster_status import NodeView, StatusPoller, problems
 from qaexchange import TrioClient
 
 NEEDS_ADMIN: Final = "logs on other machines need an administrator; add --as admin"
@@ -57,7 +57,10 @@ async def run_on_cluster(
         if file is not None:
             (to / directory.SCENARIO).write_text(file.text, "utf-8", newline="")
         async with StatusPoller(config) as poller:
-            views.extend((await poller.look()).views)
+            overview = await poller.look()
+            if has_another_cluster(overview):  # the confirmation may have taken long
+                raise NotInjected(f"nothing was done: {problems(overview.results)}")
+            views.extend(overview.views)
             if file is None:
                 trading = _trading(config, _size(config, admin_token), seed, to, watched, admin_token)
                 async with trading, _cancelled_by_signals():
@@ -140,7 +143,9 @@ async def _trading(
     """Run the test clients until the block ends, and collect the nodes' logs meanwhile."""
     trust = client_tls.trust(config)
     remote = remote_nodes(config)
-    logs = LogDownloader(remote if admin_token else [], admin_token, trust, to)
+    urls = [node.api_url for node in config.nodes]
+    admin = TrioClient(urls, timeout_s=60, ssl_context=trust)
+    logs = LogDownloader(remote if admin_token else [], admin, trust, to)
 
     async def finish(history: History) -> None:
         for reason in await logs.finish():
@@ -148,14 +153,13 @@ async def _trading(
         if remote and not admin_token:
             history.write(Unchecked(history.now(), NEEDS_ADMIN))
 
-    urls = [node.api_url for node in config.nodes]
-    async with aclosing(logs), TrioClient(urls, timeout_s=60, ssl_context=trust) as admin:
+    async with aclosing(logs), admin:
         if admin_token:
             admin.use_token(admin_token)
         missing = await logs.start() if admin_token else [NEEDS_ADMIN for _ in remote]
         if len(missing) == len(config.nodes):
             raise NotInjected(f"a run without a log cannot pass, so none began: {'; '.join(dict.fromkeys(missing))}")
-        attached = Attached(admin if admin_token else None, logs.run, finish)
+        attached = Attached(admin if admin_token else None, logs.run, finish, remote)
         async with traffic(config, urls, to, seed, size, watched, attached) as running:
             for reason in _missing_clients(config, size):
                 running.history.write(Unchecked(running.history.now(), reason))

@@ -15,7 +15,7 @@ from chaos.records.history import AnyRecord, History, LoadEnded, Seen, Setup
 from chaos.records.replicated_log import LogCollector
 from chaos.records.watch import seen, watch
 from chaos.workload import Size, Workload
-from node.host.config.loader import ClusterConfig
+from node.host.config.loader import ClusterConfig, NodeConfig
 from node.host.security import client_tls
 from node.host.status.cluster_status import StatusPoller
 from qaexchange import TrioClient
@@ -51,6 +51,7 @@ class Attached:
     admin: TrioClient | None  # creates the users, and funds their accounts
     collect: Callable[[], Awaitable[None]]  # collects more evidence until it is cancelled
     finish: Callable[[History], Awaitable[None]]  # collects more evidence at the end
+    remote: Sequence[NodeConfig]  # the nodes whose data directory on this machine, if any, is not in use
 
 
 @asynccontextmanager
@@ -66,7 +67,8 @@ async def traffic(
     """Run the test clients until the `with` block ends. Then wait for all nodes to catch up, and read the accounts'
     final state.
     """
-    keeper = LogCollector({node.name: config.node_dir(node.name) for node in config.nodes}, to / directory.LOG)
+    local = [node for node in config.nodes if attached is None or node not in attached.remote]
+    keeper = LogCollector({node.name: config.node_dir(node.name) for node in local}, to / directory.LOG)
     if attached is not None:
         keeper.look()  # before a snapshot can replace the one from which the run is replayed
     try:

@@ -10,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
+import httpx
 import msgspec
 import pytest
 import trio
@@ -22,17 +23,20 @@ from chaos.attach.commands import Commands, save_heal_script
 from chaos.attach.effects import LOOKS_MIN, Effect
 from chaos.attach.faults import Injector
 from chaos.attach.file import CommandFault, load
-from chaos.attach.logs import DownloadFailed, NodeLog
+from chaos.attach.logs import DownloadFailed, LogDownloader, NodeLog, remote_nodes
 from chaos.attach.run import run_on_cluster
 from chaos.records import directory
 from chaos.results.guarantees import GUARANTEES
 from chaos.results.guarantees import tested as rows_of
 from chaos.scenarios import files
 from chaos.scenarios.fault_table import FAULTS
+from consensus.log.recovery import LOG_DIRECTORY
 from node.cli import main
 from node.host.errors import ConfigError
 from node.host.status.cluster_status import MemberView, NodeView, Overview, PollResult, StatusPoller
 from node.ops.local.cluster import LocalCluster
+from node.server.tasks.health.shared_settings import checksums
+from storage.files import DirectoryLock
 from tests.chaos.ssh_hosts import write_program
 
 ROOT = Path(__file__).parents[2]
@@ -77,13 +81,13 @@ def test_a_shipped_file_is_valid_and_only_for_attach(name):
         files.load(path, has_program=False)
 
 
-def answering(monkeypatch, cluster_ids):
+def answering(monkeypatch, cluster_ids, **fields):
     """Let each node answer as a member of the given cluster, or not at all."""
 
     def get_from_all(_config, nodes, *_):
         responses = dict.fromkeys((node.name for node in nodes), (0, b"", "not running"))
         for view, cluster_id in zip(overview().views, cluster_ids, strict=False):
-            body = msgspec.json.encode({"data": replace(view, cluster_id=cluster_id, members=())})
+            body = msgspec.json.encode({"data": replace(view, cluster_id=cluster_id, **{"members": ()} | fields)})
             responses[view.node] = (200, body, "")
         return responses
 
@@ -128,13 +132,67 @@ def test_nothing_is_done_without_the_name_of_the_cluster(tmp_path, monkeypatch, 
     assert message in capsys.readouterr().err
 
 
-def test_closed_registration_needs_the_name_also_without_a_file(tmp_path, monkeypatch, capsys):
-    config = LocalCluster.temporary(tmp_path / "cluster", api={"open_registration": False}).config
-    answering(monkeypatch, [config.id])
+@pytest.mark.parametrize(
+    "settings", [{"api": {"open_registration": False}}, {"accounts": {"self_service_funding": False}}]
+)
+def test_a_closed_cluster_needs_the_name_also_without_a_file(tmp_path, monkeypatch, capsys, settings):
+    config = LocalCluster.temporary(tmp_path / "cluster", **settings).config
+    answering(monkeypatch, [config.id], settings=checksums(config, config.backup, 0))
     monkeypatch.setattr(campaign, "attach", lambda *_: pytest.fail("the run began"))
     assert main(["chaos", "attach", "--config", str(config.path)]) == 2
     said = capsys.readouterr().err
     assert "leaves behind" in said and "add --confirm" in said
+
+
+def test_the_password_goes_only_to_the_confirmed_cluster(tmp_path, monkeypatch):
+    config = LocalCluster.temporary(tmp_path / "cluster").config
+    answering(monkeypatch, [config.id])
+    monkeypatch.setenv("QAEXCHANGE_URL", "http://127.0.0.1:1")
+    addresses = []
+
+    def refuse(urls, **_):
+        addresses.extend(urls)
+        raise ConfigError("no login")
+
+    monkeypatch.setattr("node.cli.credentials.SyncClient", refuse)
+    assert main(["chaos", "attach", "--config", str(config.path), "--confirm", config.id, "--as", "admin"]) == 2
+    assert addresses == [node.api_url for node in config.nodes]
+
+
+def test_another_cluster_at_a_former_members_address_gets_no_login(tmp_path, monkeypatch, capsys):
+    config = LocalCluster.temporary(tmp_path / "cluster").config
+    answering(monkeypatch, [config.id, config.id, "live"], members=overview().views[0].members[:2])
+    monkeypatch.setattr("chaos.cli._admin_token", lambda *_: pytest.fail("a login began"))
+    assert main(["chaos", "attach", "--config", str(config.path), "--confirm", config.id]) == 2
+    assert "belongs to another cluster, 'live'" in capsys.readouterr().err
+
+
+def test_a_log_that_no_node_holds_is_not_a_running_nodes_log(tmp_path):
+    config = LocalCluster.temporary(tmp_path / "cluster").config
+    held, left_over = (config.node_dir(name) / LOG_DIRECTORY for name in ("n1", "n2"))
+    for log in (held, left_over):
+        log.mkdir(parents=True, exist_ok=True)
+        (log / "1.wal").touch()
+    lock = DirectoryLock(held)
+    assert [node.name for node in remote_nodes(config)] == ["n2", "n3"]
+    lock.release()
+
+
+async def test_a_long_run_downloads_logs_with_the_renewed_token(tmp_path, monkeypatch, autojump_clock):
+    admin = SimpleNamespace(token="first")
+    admin.me = AsyncMock(side_effect=lambda: setattr(admin, "token", "renewed"))
+    sent = []
+
+    async def answer(_transport, request):
+        sent.append(request.headers["Authorization"])
+        return httpx.Response(503)
+
+    monkeypatch.setattr(httpx.AsyncHTTPTransport, "handle_async_request", answer)
+    logs = LogDownloader([SimpleNamespace(name="n1", api_url="http://n1")], admin, None, tmp_path)
+    with trio.move_on_after(70):
+        await logs.run()
+    await logs.aclose()
+    assert (sent[0], sent[-1]) == ("Bearer first", "Bearer renewed")
 
 
 def test_the_advice_names_no_fault_of_chaos_run():
