@@ -451,7 +451,7 @@ def set_risk_parameters(machine: Machine, principal: Principal, body: schemas.Se
     values = msgspec.structs.asdict(machine.risk)
     for name in schemas.SetRiskParameters.__struct_fields__:
         given = getattr(body, name)
-        if given is not None:
+        if given is not None and name != "preview_token":
             values["order_turnover_max_units" if name == "order_turnover_max" else name] = int(given)
     return commands.SetRiskParameters(**values, by=principal.user_id)
 

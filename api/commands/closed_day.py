@@ -8,10 +8,10 @@ from collections.abc import Sequence
 
 from api.commands.term_warnings import first_few
 from api.errors import Refused
-from api.queries.term_changes import Revision
 from node.exchange import rejects
 from node.exchange.codes import CLOSED
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.revisions import Revision
 from node.exchange.machine import Machine
 from node.exchange.trading_day import market_opening
 from node.exchange.trading_day.scheduled_terms import locked_direction

@@ -6,18 +6,18 @@ because the liquidation may have closed the positions by the time that the respo
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
 from api.queries.all_accounts import AccountScanner
-from api.queries.term_changes import Revision
-from api.queries.what_if import Scenario, effect_on, starts_liquidation
 from api.render.objects import money
+from node.exchange.contracts.revisions import Revision
 from node.exchange.funds import debts, liquidation
 from node.exchange.funds.duplicate_payments import Payment, credit_of
 from node.exchange.funds.ledger import FEN, Account
 from node.exchange.funds.risk_monitor import LIQUIDATION, level_of
+from node.exchange.funds.what_if import Scenario, effect_on, starts_liquidation
 from node.exchange.machine import Machine
 
 _margin_terms: Final = attrgetter("margin_long_rate", "margin_long_amount", "margin_short_rate", "margin_short_amount")
@@ -32,7 +32,7 @@ def about_cash(machine: Machine, command: Payment) -> list[str]:
     if debit <= 0:
         return _about_credit(machine, account, -debit)
     warnings = []
-    for payer, amount in _payers(machine, account, debit):
+    for payer, amount in debts.shares_of_debit(machine, account, debit):
         if payer.liquidating:
             warnings.append(f"{payer.account_id} is being liquidated, and may lose more lots")
         elif level_of(machine.risk, payer.margin, payer.marked_balance() - amount) == LIQUIDATION:
@@ -64,18 +64,6 @@ def after_cash(machine: Machine, command: Payment) -> str:
     if level == LIQUIDATION and not account.liquidating:
         return f"this starts a forced liquidation of {account.account_id}"
     return ""
-
-
-def _payers(machine: Machine, account: Account, debit: int) -> Iterator[tuple[Account, int]]:
-    """Yield the accounts that bear a debit, with their amounts. The owner's other accounts repay a debt."""
-    yield account, debit
-    debt = debit - account.balance()
-    if debt <= 0 or not machine.rules.debts_bind:
-        return
-    for other in debts.payers(account):
-        if amount := min(debt, other.spare()):
-            debt -= amount
-            yield other, amount
 
 
 async def about_margins(machine: Machine, scanner: AccountScanner, revisions: Sequence[Revision]) -> str:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from api.queries.term_changes import Revision
 from api.render import objects as render
 from api.render.admin import term_value
 from node.exchange.commands import Terms, is_median
+from node.exchange.contracts.revisions import Revision
 from node.exchange.contracts.schedule import Values
 from node.exchange.types import RATE_SCALE
 

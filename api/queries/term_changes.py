@@ -4,35 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
-from typing import Any, NamedTuple
-
-from msgspec.structs import replace
+from typing import Any
 
 from api.commands.admin import current_terms
 from api.render import objects as render
-from node.exchange.commands import Terms
-from node.exchange.contracts.instruments import Instrument, day_limits
+from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.revisions import Revision
 from qaexchange.bodies.admin.previews import MonthChange, ValueChange
-
-
-class Revision(NamedTuple):
-    """A listed instrument, and a copy of it with new terms."""
-
-    old: Instrument
-    new: Instrument
-
-
-def revise(old: Instrument, terms: Terms) -> Revision:
-    """Return an instrument together with a copy that has `terms`, and the price limits that follow from them."""
-    reference_ticks = old.pre_settlement_ticks * old.tick_units // terms.tick_units
-    new = Instrument(replace(terms, pre_settlement_ticks=reference_ticks), old.venue, old.rules)
-    # `day_limits` reads these.
-    new.book = old.book
-    new.holders = old.holders
-    new.open_interest = old.open_interest
-    new.played = old.played
-    new.lower_limit_ticks, new.upper_limit_ticks = day_limits(new)
-    return Revision(old, new)
 
 
 def of_instrument(revision: Revision) -> list[ValueChange]:

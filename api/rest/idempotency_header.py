@@ -199,7 +199,8 @@ def _with_key(part: Any, key: str) -> Any:
 
 def _given_fields(value: Any) -> Any:
     """Convert a parsed body to plain values, without defaults and passwords. The log keeps the key, and a fast digest
-    of a password could be used to guess it. A payment's condition is left out too, because a retry may read it anew.
+    of a password could be used to guess it. A payment's condition and a preview's token are left out too, because a
+    retry may read them anew.
     """
     if isinstance(value, list):
         return list(map(_given_fields, value))
@@ -208,6 +209,7 @@ def _given_fields(value: Any) -> Any:
     defaults = _defaults(type(value))
     given = {name: getattr(value, name) for name in defaults if not name.endswith("password")}
     given.pop("unless_equal_after", None)
+    given.pop("preview_token", None)
     return {name: _given_fields(item) for name, item in given.items() if item != defaults[name]}
 
 

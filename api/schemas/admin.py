@@ -17,6 +17,7 @@ from api.schemas.trading import (
     Nanoseconds,
     NewPassword,
     PageQuery,
+    PreviewToken,
     ReadQuery,
     Text,
     Units,
@@ -272,6 +273,7 @@ class CreateInstrument(InstrumentTerms, frozen=True, kw_only=True):
 
 class ModifyInstrument(InstrumentTerms, frozen=True, kw_only=True):
     expected_version: Annotated[int, Meta(ge=0)] = 0  # the version that the caller last read; 0 skips the check
+    preview_token: PreviewToken | None = None
 
 
 class SetInstrumentStatus(Body, frozen=True, kw_only=True):
@@ -366,6 +368,7 @@ class SetRiskParameters(Body, frozen=True, kw_only=True):
     alert_interval_ns: Nanoseconds | None = None
     orders_alive_max: Annotated[int, Meta(ge=0, le=10**9)] | None = None
     order_turnover_max: Units | None = None
+    preview_token: PreviewToken | None = None
 
 
 class SetFund(Body, frozen=True, kw_only=True):

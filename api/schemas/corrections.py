@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from api.schemas.trading import Body, Id, LogIndex, Text, Units
+from api.schemas.trading import Body, Id, LogIndex, PreviewToken, Text, Units
 from node.exchange.texts import REASON_MAX
 
 
@@ -19,6 +19,7 @@ class Correction(Body, frozen=True, kw_only=True):
     reason: Annotated[str, Meta(min_length=1, max_length=REASON_MAX)]
     request_id: Text = ""
     dry_run: bool = False
+    preview_token: PreviewToken | None = None
 
 
 class CancelOrders(Correction, frozen=True, kw_only=True):

@@ -8,7 +8,7 @@ from msgspec import Meta, field
 
 from api.schemas.admin import ProductTerms
 from api.schemas.previews import ACCOUNTS_DEFAULT, Limit
-from api.schemas.trading import Body
+from api.schemas.trading import Body, PreviewToken
 
 ProductTerm = Literal[
     "margin_rate", "margin_long_rate", "margin_long_amount", "margin_short_rate", "margin_short_amount",
@@ -23,6 +23,7 @@ class ModifyProduct(ProductTerms, frozen=True, kw_only=True):
 
     # Terms that later months take from `cluster.toml` again. Listed months keep them, unless the request sets them.
     reset: Annotated[list[ProductTerm], Meta(max_length=32)] = field(default_factory=list)
+    preview_token: PreviewToken | None = None
 
 
 class PreviewProduct(ModifyProduct, frozen=True, kw_only=True):

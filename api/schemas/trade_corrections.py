@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from api.schemas.trading import BATCH_MAX, Body, Day, Id, Number, SettlementPrice, Text
+from api.schemas.trading import BATCH_MAX, Body, Day, Id, Number, PreviewToken, SettlementPrice, Text
 from node.exchange.texts import REASON_MAX
 
 Reason = Annotated[str, Meta(min_length=1, max_length=REASON_MAX)]
@@ -23,6 +23,7 @@ class BustTrade(Body, frozen=True, kw_only=True):
     reason: Reason
     request_id: Text = ""
     dry_run: bool = False
+    preview_token: PreviewToken | None = None
 
 
 class CorrectSettlement(Body, frozen=True, kw_only=True):
@@ -34,3 +35,4 @@ class CorrectSettlement(Body, frozen=True, kw_only=True):
     trading_day: Day | None = None
     request_id: Text = ""
     dry_run: bool = False
+    preview_token: PreviewToken | None = None

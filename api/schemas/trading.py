@@ -119,6 +119,9 @@ def _json_name(value: Any) -> str:
     return names.get(type(value), type(value).__name__)
 
 
+PreviewToken = Annotated[str, Meta(max_length=60_000)]
+
+
 class Body(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, gc=False):
     """Base class of request bodies."""
 
@@ -325,6 +328,7 @@ class ExecuteSettlement(Body, frozen=True, kw_only=True):
     """A request to settle a trading day. Retrying is safe: a day that is already settled returns the same result."""
 
     trading_day: Day  # The open trading day, as `GET /admin/session` shows it.
+    preview_token: PreviewToken | None = None
 
 
 class MemberNode(Body, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from node.exchange.commands import AnyCommand, Command, HaltCondition, PaymentCondition, RulesChange
+from node.exchange.commands import WITH_PREVIEW, AnyCommand, Command, HaltCondition, PaymentCondition, RulesChange
 from node.exchange.events import AnyEvent, Event
 
 _encoder: Final = msgspec.msgpack.Encoder()
@@ -19,6 +19,7 @@ _command_decoder: Final[msgspec.msgpack.Decoder[AnyCommand]] = msgspec.msgpack.D
 _encode: Final[Callable[[Any], bytes]] = _encoder.encode
 _decode_command: Final[Callable[[bytes], AnyCommand]] = _command_decoder.decode
 _events_decoder: Final[msgspec.msgpack.Decoder[list[AnyEvent]]] = msgspec.msgpack.Decoder(list[AnyEvent])
+_WITH_ADDED_FIELDS: Final[Any] = (PaymentCondition, HaltCondition, RulesChange, *WITH_PREVIEW)
 
 
 # Command fields that must never be displayed.
@@ -31,13 +32,20 @@ class CodecError(ValueError):
 
 
 def encode_command(command: Command) -> bytes:
-    if (
-        (isinstance(command, PaymentCondition) and command.unless_equal_after is None)
-        or (isinstance(command, HaltCondition) and command.halted_index is None)
-        or (isinstance(command, RulesChange) and command.rules is None)
-    ):
-        return _encode((command.__struct_config__.tag, *msgspec.structs.astuple(command)[:-1]))
+    if isinstance(command, _WITH_ADDED_FIELDS):
+        return _encode(as_row(command))
     return _encode(command)
+
+
+def as_row(command: Command) -> list[Any]:
+    """Return a command's tag and fields, without the added fields at its end that are not set.
+
+    Only added fields can be None, so the command keeps the bytes that it had before they were added.
+    """
+    row: list[Any] = [command.__struct_config__.tag, *msgspec.structs.astuple(command)]
+    while row[-1] is None:
+        row.pop()
+    return row
 
 
 def request_bytes(command: Command, raw: bytes) -> bytes:
@@ -85,4 +93,6 @@ def describe_command(data: bytes) -> tuple[str, dict[str, Any]]:
     """Return a command's name and fields for display, with secrets hidden. Raises CodecError."""
     command = decode_command(data)
     fields = {name: msgspec.to_builtins(getattr(command, name)) for name in command.__struct_fields__}
+    if fields.get("previewed") is None:
+        fields.pop("previewed", None)
     return type(command).__name__, {name: HIDDEN if name in SECRET_FIELDS else fields[name] for name in fields}

@@ -24,6 +24,23 @@ class Command(msgspec.Struct, frozen=True, array_like=True, gc=False, forbid_unk
     """
 
 
+class Consequence(NamedTuple):
+    """An effect of a command that its preview has shown (`admin.consequences`)."""
+
+    kind: str
+    subject: str
+    size: int = 0  # a larger one is worse
+
+
+class Previewed(Command, frozen=True, kw_only=True):
+    """The field that commands with a preview have from rules level 16 on. `encode_command` omits it unless it is set.
+
+    A Struct has one base class, so PreviewedPayment and PreviewedTerms declare the same field.
+    """
+
+    previewed: list[Consequence] | None = None  # reject the command if it would have any other consequence
+
+
 # Users
 
 
@@ -183,6 +200,10 @@ class PaymentCondition(Command, frozen=True, kw_only=True):
     unless_equal_after: int | None = None  # reject the payment if an equal one has a later log index
 
 
+class PreviewedPayment(PaymentCondition, frozen=True, kw_only=True):
+    previewed: list[Consequence] | None = None  # reject the command if it would have any other consequence
+
+
 class Deposit(PaymentCondition, frozen=True, tag=14):
     """Deposit money into an account. `bank` names the bank of a transfer and is empty for a manual deposit."""
 
@@ -256,7 +277,14 @@ class ListInstrument(Terms, frozen=True, tag=16):
     origin: str = ""
 
 
-class ModifyInstrument(Terms, frozen=True, tag=17):
+class PreviewedTerms(Terms, frozen=True, kw_only=True):
+    previewed: list[Consequence] | None = None  # reject the command if it would have any other consequence
+
+
+WITH_PREVIEW: Final = (Previewed, PreviewedPayment, PreviewedTerms)
+
+
+class ModifyInstrument(PreviewedTerms, frozen=True, tag=17):
     """Replace an instrument's terms. Price limits, margins and reservations are updated immediately.
 
     The multiplier, tick, product and margin rule can change only while there are no positions or orders.
@@ -338,7 +366,7 @@ class SetInstrumentStatus(Command, frozen=True, tag=18):
     origin: str = ""
 
 
-class ModifyProduct(Command, frozen=True, tag=201):
+class ModifyProduct(Previewed, frozen=True, tag=201):
     """Change terms of all listed months of a product, and of those listed later. Needs rules level 10."""
 
     product_id: str  # EXCHANGE.product
@@ -527,7 +555,7 @@ class CancelConditional(Command, frozen=True, tag=28):
 # Risk and settlement
 
 
-class SetRiskParameters(Command, frozen=True, tag=29):
+class SetRiskParameters(Previewed, frozen=True, tag=29):
     """Replace the exchange's risk parameters. Ratios are whole percents of margin / balance."""
 
     elevated_percent: int
@@ -573,7 +601,7 @@ class RemoveSettlementPrice(Command, frozen=True, tag=234):
     origin: str = ""
 
 
-class SettleDay(Command, frozen=True, tag=32):
+class SettleDay(Previewed, frozen=True, tag=32):
     """Settle the current trading day and open the next. If the day is already settled, return the result of that
     settlement.
     """
@@ -1155,7 +1183,7 @@ class FinalizeContest(Command, frozen=True, tag=172):
 BarWithout = tuple[int, int, int, int, int, int, int]
 
 
-class BustTrade(Command, frozen=True, tag=70):
+class BustTrade(Previewed, frozen=True, tag=70):
     """Cancel (bust) a trade of the current trading day. The API looks up the trade in the history and fills in its
     details, the fields after `origin`.
     """
@@ -1199,7 +1227,7 @@ class BustDetailedTrade(BustTrade, frozen=True, tag=130):
     bars: list[BarWithout] = []  # prices in ticks
 
 
-class CorrectSettlement(Command, frozen=True, tag=71):
+class CorrectSettlement(Previewed, frozen=True, tag=71):
     """Correct prices of the most recent settlement. Only instruments that no user has traded since then can be
     corrected.
     """
@@ -1215,7 +1243,7 @@ class CorrectSettlement(Command, frozen=True, tag=71):
 # Corrections, from rules level 7 on
 
 
-class CancelByAdministrator(Command, frozen=True, tag=65):
+class CancelByAdministrator(Previewed, frozen=True, tag=65):
     """Cancel an order or conditional order of any account on an administrator's request. If neither id is given (both
     are 0), cancel all of the account's orders.
     """
@@ -1229,7 +1257,7 @@ class CancelByAdministrator(Command, frozen=True, tag=65):
     origin: str = ""
 
 
-class AdjustCash(PaymentCondition, frozen=True, tag=66):
+class AdjustCash(PreviewedPayment, frozen=True, tag=66):
     """Credit an account, or debit it if the amount is negative. A debit may create a debt."""
 
     account_id: str
@@ -1241,7 +1269,7 @@ class AdjustCash(PaymentCondition, frozen=True, tag=66):
     origin: str = ""
 
 
-class RelistInstrument(Command, frozen=True, tag=67):
+class RelistInstrument(Previewed, frozen=True, tag=67):
     """Undo the delisting of an instrument. `request_id` is an idempotency key, unique per administrator."""
 
     instrument_id: str
@@ -1252,7 +1280,7 @@ class RelistInstrument(Command, frozen=True, tag=67):
     origin: str = ""
 
 
-class CallOffLiquidation(Command, frozen=True, tag=68):
+class CallOffLiquidation(Previewed, frozen=True, tag=68):
     """Stop the forced liquidation of an account."""
 
     account_id: str

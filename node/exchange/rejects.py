@@ -209,6 +209,9 @@ PAYMENT_ALREADY_BOOKED: Final = Reject(
 )
 EQUAL_PAYMENT_BOOKED: Final = Reject(6023, "EQUAL_PAYMENT_BOOKED", "the payment may be a duplicate", "该款项可能重复")
 HALT_CHANGED: Final = Reject(6024, "HALT_CHANGED", "another halt of the market is in force", "市场已再次暂停")
+PREVIEW_OUTDATED: Final = Reject(
+    6025, "PREVIEW_OUTDATED", "the request would do more than its preview showed", "该请求的影响已超出预览"
+)
 TRADE_NOT_FOUND: Final = Reject(6030, "TRADE_NOT_FOUND", "no such trade on the open trading day", "当前交易日无此成交")
 TRADE_ALREADY_BUSTED: Final = Reject(6031, "TRADE_ALREADY_BUSTED", "the trade was already busted", "该成交已被取消")
 BUSTED_LOTS_CLOSED: Final = Reject(
@@ -254,7 +257,7 @@ BY_CODE: Final[dict[int, Reject]] = {
         CONTEST_NOT_FOUND, BAD_CONTEST, CONTEST_CONFLICT, CONTEST_NOT_OPEN, NOT_IN_CONTEST, CONTEST_ACCOUNT,
         PAYMENT_ALREADY_BOOKED,
         EQUAL_PAYMENT_BOOKED,
-        HALT_CHANGED,
+        HALT_CHANGED, PREVIEW_OUTDATED,
         TRADE_NOT_FOUND, TRADE_ALREADY_BUSTED, BUSTED_LOTS_CLOSED, BUST_REJECTED, CORRECTION_OUTDATED, SETTLEMENT_FINAL,
         COMMAND_BLOCKED,
     )

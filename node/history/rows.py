@@ -500,6 +500,7 @@ class Recorder:
         actor, origin = fields.pop("by", ""), fields.pop("origin", "")
         fields.pop("unless_equal_after", None)
         fields.pop("halted_index", None)
+        fields.pop("previewed", None)
         if type(command) is commands.SetAccountLimits:
             del fields["rules"]
             fields |= command.rules._asdict() if command.rules else {}

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from api.commands import cash_before_upgrade, liquidation_warnings
 from api.commands.repeated_adjustments import about_earlier_adjustment
 from api.errors import Malformed
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import warned
-from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result
 from node.exchange.commands import Command
 from node.exchange.funds.duplicate_payments import Payment

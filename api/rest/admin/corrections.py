@@ -12,6 +12,7 @@ from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.identity.principal import numbered
 from api.queries import state as queries_state
 from api.render import corrections as views
+from api.rest.admin import confirmations
 from api.rest.admin.cash import move_cash
 from api.rest.route import Call, Result, Route, write
 from api.schemas import corrections as schemas
@@ -27,13 +28,14 @@ async def _correct(call: Call, command: commands.Command, plan: Callable[[Machin
     machine = call.context.machine
     check_rules(partial(corrections.check_level, command), machine)
     if not call.body.dry_run:
-        return await call.submit(command)
+        return await call.submit(await confirmations.confirmed(call, command))
     try:
         if machine.settlements.running is not None:
             settlement.check_halted(machine, command)
-        return Result(views.result(plan(machine, command), dry_run=True))
+        preview = views.result(plan(machine, command), dry_run=True)
     except rejects.Refused as refused:
         raise Refused(refused.reject, machine.rules.words.record(refused.message)) from None
+    return Result(preview | {"consequences": await confirmations.describe_command(call, command)})
 
 
 async def cancel(call: Call) -> Result:

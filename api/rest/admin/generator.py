@@ -9,7 +9,7 @@ from msgspec.structs import astuple
 
 from api.errors import Malformed
 from api.identity.permissions import P, any_of
-from api.rest.admin.previews import exchange_checks
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import generator as schemas

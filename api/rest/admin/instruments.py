@@ -8,8 +8,8 @@ from api.commands import admin as admin_commands
 from api.commands import closed_day, liquidation_warnings, month_defaults, term_warnings
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
-from api.queries import term_changes
 from api.render import objects as render
+from api.rest.admin import confirmations
 from api.rest.admin.serial import serial
 from api.rest.market import InstrumentsQuery, list_instruments
 from api.rest.route import Call, Result, Route, read, write
@@ -17,6 +17,7 @@ from api.schemas import admin as schemas
 from node.exchange.commands import Command, DelistInstrument, ModifyInstrument, Terms
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import can_replace, checked_terms, holders
+from node.exchange.contracts.revisions import revise
 from node.exchange.rejects import Refused
 from node.views.messages.render import english
 
@@ -102,6 +103,7 @@ async def modify(call: Call) -> Result:
     admin_commands.check_supported(call.context.machine, terms)
     warning = admin_commands.check_margin(call.context, terms, named.pre_settlement_ticks)
     others = about_change(call, named, terms)
+    terms = await confirmations.confirmed(call, terms)
     return warned(await call.submit(terms), liquidations, warning, *others)
 
 
@@ -110,7 +112,7 @@ async def _about_liquidations(call: Call) -> str:
     terms = admin_commands.modify_instrument(call.principal, named, call.body)
     assert isinstance(terms, ModifyInstrument)
     try:
-        revision = term_changes.revise(named, checked_terms(machine, terms))
+        revision = revise(named, checked_terms(machine, terms))
     except Refused:
         return ""
     return await liquidation_warnings.about_margins(machine, call.services.scanner, [revision])
@@ -124,7 +126,7 @@ def about_change(call: Call, instrument: Instrument, terms: Terms) -> list[str]:
     except Refused:  # the command is still logged, so that the audit log records its rejection
         return []
     change = term_warnings.TermsChange(instrument.terms, terms, in_force)
-    revisions = [term_changes.revise(instrument, in_force)]
+    revisions = [revise(instrument, in_force)]
     return [
         *term_warnings.about_terms(admin_commands.given_terms(call.body), [change]),
         *term_warnings.about_last_prices(revisions),

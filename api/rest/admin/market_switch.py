@@ -13,8 +13,8 @@ from api.commands.trading import check_rules
 from api.errors import OUTCOME_UNKNOWN, Unavailable
 from api.identity.permissions import P, any_of
 from api.rest.admin.calendar import FORCE, VIEW
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import about_halt, warned
-from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import market_switch as schemas
 from node.exchange.codes import CLOSED, CONTINUOUS

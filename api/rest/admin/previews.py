@@ -5,50 +5,40 @@ Accounts are visited in batches (`api.queries.all_accounts`), so a large exchang
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from api.commands import admin as admin_commands
 from api.commands import trading as trading_commands
-from api.errors import Refused
 from api.identity.permissions import P, any_of
 from api.queries import state as queries_state
 from api.queries import term_changes
-from api.queries.what_if import Effect, Ranking, Scenario, effect_on, starts_liquidation
+from api.queries.ranking import Ranking
 from api.render import admin as admin_views
 from api.render import objects as render
+from api.rest.admin import confirmations
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import about_change, warned
 from api.rest.route import Access, Call, Result, Route
 from api.schemas import previews as schemas
 from api.schemas.trading import BodyReader, ReadQuery
 from node.exchange import rejects
-from node.exchange.codes import OPEN
+from node.exchange.admin import consequences
 from node.exchange.commands import ModifyInstrument, SetRiskParameters, SetSettlementPrices
 from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.revisions import Revision, revise
 from node.exchange.funds import risk_monitor
 from node.exchange.funds.ledger import Account
-from node.exchange.levels.frozen_texts import FROZEN_TEXTS
+from node.exchange.funds.what_if import Effect, Scenario, effect_on, starts_liquidation
 from node.exchange.machine import Machine
-from node.exchange.messages import Message, encode
-from node.exchange.trading_day import scheduled_terms, sessions, settlement
-from node.exchange.trading_day.mark_to_market import end_reason
+from node.exchange.messages import Message
+from node.exchange.trading_day import settlement
+from node.exchange.trading_day.settlement_forecast import SettlementForecast
 from node.views.messages.render import english
 
 SETTLE: Final = any_of(P.SET_SETTLEMENT_PRICE, P.EXECUTE_SETTLEMENT)
 MODIFY: Final = any_of(P.MODIFY_INSTRUMENT)
-
-
-@contextmanager
-def exchange_checks(machine: Machine) -> Iterator[None]:
-    """Convert a rejection raised during a preview into the API error that the real command would return."""
-    try:
-        yield
-    except rejects.Refused as refused:
-        message = refused.message
-        record = machine.rules.words.record if message.code in FROZEN_TEXTS else encode  # old levels lack later texts
-        raise Refused(refused.reject, record(message)) from None
 
 
 def _check_not_settling(machine: Machine, trading_day: int) -> None:
@@ -100,34 +90,23 @@ async def settle(call: Call) -> Result:
     """Preview the settlement of the current trading day: prices, each account's change, and who would be liquidated."""
     body: schemas.PreviewSettlement = call.body
     machine = call.context.machine
-    day, next_day = machine.trading_day, sessions.next_trading_day(machine)
+    day = machine.trading_day
     _check_not_settling(machine, day)
     given = trading_commands.set_settlement_prices(machine, call.principal, body.trading_day, body.prices)
     assert isinstance(given, SetSettlementPrices)
     with exchange_checks(machine):
         prices = settlement.preview_prices(machine, given)
-    cutoff = sessions.expiry_cutoff(machine)
-    expiring = {name for name, instrument in machine.instruments.items() if settlement.expires(instrument, cutoff)}
-    ticks = {name: price.ticks for name, price in prices.items()}
-    scheduled = {
-        name: scheduled_terms.preview(machine, one, ticks.get(name, one.pre_settlement_ticks), next_day)
-        for name, one in machine.instruments.items()
-        if one.schedule is not None and one.holders
-    }
-    scenario = Scenario(machine.risk, ticks, expiring, changed=scheduled, charges_order_fees=True)
+    forecast = SettlementForecast(machine, prices)
+    expected = consequences.of_settlement(machine, forecast)
     accounts, liquidations = Ranking(body.limit), Ranking(body.limit)
 
     def visit(account: Account) -> None:
         if not any(one.long.volume or one.short.volume or one.order_fee() for one in account.positions.values()):
             return
-        effect = effect_on(account, scenario, machine.risk)
-        after = effect.after
-        accounts.add(effect, abs(after.balance - effect.before.balance))
-        free = after.balance - after.margin - _surviving_fees(account, scenario, next_day)
-        remaining = (position for name, position in account.positions.items() if name not in expiring)
-        has_lots = any(position.long.volume or position.short.volume for position in remaining)
-        if has_lots and settlement.is_underfunded(machine, after.margin, after.balance, free, has_lots):
-            liquidations.add(effect, -free)
+        effect = effect_on(account, forecast.scenario, machine.risk)
+        accounts.add(effect, abs(effect.after.balance - effect.before.balance))
+        if forecast.liquidates(effect):
+            liquidations.add(effect, -forecast.free_funds(effect))
 
     def price_row(name: str) -> dict[str, Any]:
         instrument, ticks, source = machine.instruments[name], prices[name].ticks, prices[name].source
@@ -138,7 +117,7 @@ async def settle(call: Call) -> Result:
             "settlement_price": render.price(instrument, ticks),
             "rule": render.price_source(source),
             "open_interest": instrument.open_interest,
-            "expires": name in expiring,
+            "expires": name in forecast.scenario.expiring,
         }
 
     price_rows = await call.written(prices, price_row)
@@ -147,28 +126,15 @@ async def settle(call: Call) -> Result:
     return Result(
         {
             "trading_day": render.day(day),
-            "next_trading_day": render.day(next_day),
+            "next_trading_day": render.day(forecast.next_day),
             "blocked": _blocked(machine),
             "prices": price_rows,
             "accounts": await call.written(accounts.highest_first(), _row),
             "accounts_total": accounts.count,
             "liquidations": await call.written(liquidations.highest_first(), _row),
             "liquidations_total": liquidations.count,
+            "consequences": await confirmations.describe(expected),
         }
-    )
-
-
-def _surviving_fees(account: Account, scenario: Scenario, next_day: int) -> int:
-    """Return the fees reserved by an account's closing orders that stay live after the settlement.
-
-    Opening orders are not counted, because they are cancelled if the account is short of funds.
-    """
-    return sum(
-        order.frozen_fee
-        for order in account.live.values()
-        if order.offset != OPEN
-        and order.instrument.instrument_id not in scenario.expiring
-        and not end_reason(order, next_day)
     )
 
 
@@ -193,11 +159,11 @@ async def modify_instrument(call: Call) -> Result:
     with exchange_checks(machine):
         terms = listing.checked_terms(machine, command)
     warnings = about_change(call, old, command)
-    revision = term_changes.revise(old, terms)
+    revision = revise(old, terms)
     return warned(await of_terms(call, [revision], revision), thin, *warnings)
 
 
-async def of_terms(call: Call, revisions: Sequence[term_changes.Revision], shown: term_changes.Revision) -> Result:
+async def of_terms(call: Call, revisions: Sequence[Revision], shown: Revision) -> Result:
     """Return the preview of giving instruments new terms. Its `changes` are those of `shown`."""
     outside = 0
     for old, new in revisions:
@@ -208,6 +174,7 @@ async def of_terms(call: Call, revisions: Sequence[term_changes.Revision], shown
         "changes": term_changes.of_instrument(shown),
         "orders_outside_limits": outside,
         "month_changes": term_changes.by_month(revisions),
+        "consequences": await confirmations.describe(consequences.of_revisions(call.context.machine, revisions)),
     }
     changed = [revision.new for revision in revisions]
     margins = {new.instrument_id: (new.margin_long, new.margin_short) for new in changed}
@@ -223,7 +190,12 @@ async def set_risk_parameters(call: Call) -> Result:
     with exchange_checks(machine):
         new = risk_monitor.checked_parameters(machine, command)
     changes = term_changes.value_changes(admin_views.risk_parameters(machine.risk), admin_views.risk_parameters(new))
-    return Result(await _crossings(call, Scenario(new), ()) | {"changes": changes, "orders_outside_limits": 0})
+    values = {
+        "changes": changes,
+        "orders_outside_limits": 0,
+        "consequences": await confirmations.describe_command(call, command),
+    }
+    return Result(await _crossings(call, Scenario(new), ()) | values)
 
 
 async def _crossings(call: Call, scenario: Scenario, changed: Sequence[Instrument]) -> dict[str, Any]:

@@ -16,7 +16,8 @@ from api.queries import state as queries_state
 from api.queries import term_changes
 from api.render import admin as admin_views
 from api.render import objects as render
-from api.rest.admin import previews
+from api.rest.admin import confirmations, previews
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, about_halt, warned
 from api.rest.admin.serial import serial
 from api.rest.route import Access, Call, Result, Route, read, write
@@ -28,6 +29,7 @@ from node.exchange.contracts import products
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.contracts.product_changes import ALWAYS, NO_CHANGES
+from node.exchange.contracts.revisions import Revision, revise
 from node.exchange.machine import Machine
 from node.terms.products import shipped
 
@@ -77,7 +79,7 @@ class Plan(NamedTuple):
     """The effect of a request. The preview shows it and the change carries it out, so the two always agree."""
 
     calendar: SetCalendar | None  # to add first
-    revisions: list[term_changes.Revision]  # of all listed months
+    revisions: list[Revision]  # of all listed months
     warnings: list[str]
 
 
@@ -89,7 +91,7 @@ def _plan(call: Call, command: ModifyProduct) -> Plan:
     """Work out what a command would do. Raises ApiError."""
     machine = call.context.machine
     calendar = product_commands.missing_calendar(call.context, command)
-    with previews.exchange_checks(machine):
+    with exchange_checks(machine):
         planned = products.plan(machine, command if calendar is None else replace(command, sessions=ALWAYS))
     if calendar is not None:
         hours = replace(NO_CHANGES, sessions=calendar.calendar_id)
@@ -97,7 +99,7 @@ def _plan(call: Call, command: ModifyProduct) -> Plan:
             products.MonthChange(one.month, hours.over(one.ordinary), hours.over(one.in_force)) for one in planned
         ]
     months = [change.month for change in planned]
-    revisions = [term_changes.revise(change.month, change.in_force) for change in planned]
+    revisions = [revise(change.month, change.in_force) for change in planned]
     configured = call.context.policy.configured_terms(command.product_id) if command.reset else None
     warnings = [
         _thin_margin(call, planned),
@@ -145,7 +147,7 @@ async def modify(call: Call) -> Result:
     call.check_again()
     if plan.calendar is not None:
         await call.submit(plan.calendar)
-    result = await call.submit(command)
+    result = await call.submit(await confirmations.confirmed(call, command))
     if (reset := product_commands.remaining_reset(command)) is not None:
         result.receipt = (await _finish_reset(call, reset)).receipt
     result.data["month_changes"] = month_changes

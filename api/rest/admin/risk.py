@@ -13,8 +13,8 @@ from api.errors import Refused
 from api.identity import actions
 from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
 from api.queries.state import account_id, paged
-from api.queries.what_if import Scenario
 from api.render import admin as admin_views
+from api.rest.admin import confirmations
 from api.rest.admin.instruments import warned
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
@@ -24,6 +24,7 @@ from node.exchange import rejects
 from node.exchange.admin.contests import public_id
 from node.exchange.commands import SetRiskParameters
 from node.exchange.funds.ledger import Account
+from node.exchange.funds.what_if import Scenario
 
 VIEW: Final = actions.VIEW_RISK
 LIQUIDATE: Final = any_of(P.FORCE_LIQUIDATE)
@@ -174,6 +175,7 @@ async def set_parameters(call: Call) -> Result:
         scenario = Scenario(replace(machine.risk, liquidation_percent=command.liquidation_percent))
         warning = await liquidation_warnings.about_scenario(machine, call.services.scanner, scenario)
         call.check_again()
+    command = await confirmations.confirmed(call, command)
     return warned(await call.submit(command), warning)
 
 

@@ -13,8 +13,9 @@ from api.errors import RECORD_NOT_FOUND, NotServed
 from api.identity.permissions import P, any_of
 from api.queries.state import contract, paged
 from api.render import objects as render
+from api.rest.admin import confirmations
 from api.rest.admin.default_day import day_to_price
-from api.rest.admin.previews import exchange_checks
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from node.exchange.commands import RemoveSettlementPrice
@@ -97,7 +98,8 @@ async def execute(call: Call) -> Result:
     The response's `status` is `settled`. If that takes more than two seconds it is `running`; in that case, poll for
     the result.
     """
-    started = await call.submit(trading_commands.settle_day(call.principal, call.body))
+    command = trading_commands.settle_day(call.principal, call.body)
+    started = await call.submit(await confirmations.confirmed(call, command))
     if started.data["status"] == "running":
         results = call.context.machine.settlements.results
         day = trading_schemas.day_number(started.data["settlement_date"])

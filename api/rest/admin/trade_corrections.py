@@ -13,19 +13,18 @@ from api.limits.chunking import chunks, pause_after
 from api.queries import busts
 from api.queries import state as queries_state
 from api.render import trade_corrections as render
+from api.rest.admin import confirmations
 from api.rest.admin.default_day import day_to_correct
+from api.rest.admin.exchange_checks import check_not_busy, exchange_checks
 from api.rest.admin.instruments import warned
-from api.rest.admin.previews import exchange_checks
 from api.rest.route import Call, Result, Route, write
 from api.schemas import trade_corrections as schemas
 from node.exchange import rejects
 from node.exchange.admin import corrections, settlement_correction, trade_bust
-from node.exchange.commands import BustTrade, Command, CorrectSettlement, SetSettlementPrices
-from node.exchange.contracts import change_steps
+from node.exchange.commands import BustTrade, CorrectSettlement, SetSettlementPrices
 from node.exchange.events import Event
 from node.exchange.machine import Machine
 from node.exchange.messages import Message
-from node.exchange.trading_day import settlement
 
 
 async def bust(call: Call) -> Result:
@@ -47,10 +46,12 @@ async def bust(call: Call) -> Result:
         if machine.user(command.by).requests.get(request_id) is None:  # a retry gets its first result instead
             command = await busts.describe(call.context, instrument, command)
         if body.dry_run:
-            _check_not_settling(machine, command)
+            check_not_busy(machine, command)
             planned = trade_bust.plan(machine, command)
             preview = render.bust([planned.event, *(one.event for one in planned.reversals)], dry_run=True)
+            preview["consequences"] = await confirmations.describe_command(call, command)
             return _with_warnings(call, Result(preview))
+    command = await confirmations.confirmed(call, command)
     call.check_again()
     return _with_warnings(call, await call.submit(command))
 
@@ -71,9 +72,10 @@ async def correct_settlement(call: Call) -> Result:
         corrections.check_level(command, machine)
         if body.dry_run:
             preview = Result(render.settlement(await _plan_correction(machine, command), dry_run=True))
+            preview.data["consequences"] = await confirmations.describe_command(call, command)
             warnings = await settlement_warnings.about(call.context, command, preview.data)
             return _with_warnings(call, preview, *warnings)
-    result = await call.submit(command)
+    result = await call.submit(await confirmations.confirmed(call, command))
     warnings = await settlement_warnings.about(call.context, command, result.data)
     return _with_warnings(call, result, *warnings)
 
@@ -83,7 +85,7 @@ async def _plan_correction(machine: Machine, command: CorrectSettlement) -> list
 
     Raises Refused if the correction is not allowed, or if a trade, a settlement or another correction comes between.
     """
-    _check_not_settling(machine, command)
+    check_not_busy(machine, command)
     prices = settlement_correction.checked_prices(machine, command)
     instruments = [machine.instruments[name] for name in prices]
     old_ticks = [instrument.pre_settlement_ticks for instrument in instruments]
@@ -100,13 +102,6 @@ async def _plan_correction(machine: Machine, command: CorrectSettlement) -> list
 def _with_warnings(call: Call, result: Result, *warnings: str) -> Result:
     account_ids = [one["account_id"] for one in result.data.get("accounts", ())]
     return warned(result, *warnings, *account_warnings.about_fund_payments(call.context, account_ids))
-
-
-def _check_not_settling(machine: Machine, command: Command) -> None:
-    if machine.settlements.running is not None:
-        settlement.check_halted(machine, command)
-    elif machine.change is not None:
-        change_steps.check_waiting(machine, command)
 
 
 ROUTES: Final[tuple[Route, ...]] = (

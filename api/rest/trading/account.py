@@ -18,7 +18,7 @@ from api.queries.history_pages import gap_header, gaps
 from api.render import objects as render
 from api.render import qifi, statement_tables, statement_text
 from api.rest.admin.cash import move_cash
-from api.rest.admin.previews import exchange_checks
+from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
 from api.schemas import trading as trading_schemas
 from api.schemas.trading import day_number

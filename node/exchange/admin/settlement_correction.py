@@ -198,12 +198,17 @@ def _check(state: State, instrument: Instrument, trading_day: int, ticks: int) -
         raise Refused(rejects.BAD_SETTLEMENT_PRICE, Message("correction_same_price", instrument_id=name, price=price))
 
 
-def _instrument_event(instrument: Instrument, ticks: int) -> SettlementCorrected:
+def limits_at(instrument: Instrument, ticks: int) -> tuple[int, int]:
+    """Return the price limits that an instrument would have after settling at `ticks`."""
     trial = Instrument(instrument.terms, instrument.venue, instrument.rules)
     trial.pre_settlement_ticks = ticks
     trial.book, trial.holders, trial.open_interest = instrument.book, instrument.holders, instrument.open_interest
     trial.played = instrument.played
-    lower, upper = day_limits(trial)
+    return day_limits(trial)
+
+
+def _instrument_event(instrument: Instrument, ticks: int) -> SettlementCorrected:
+    lower, upper = limits_at(instrument, ticks)
     outside = sum(order.order_id > 0 for side in instrument.book_sides() for order in side.outside(lower, upper))
     unit = instrument.terms.tick_units
     return SettlementCorrected(

@@ -361,6 +361,13 @@ def _closing_orders(account: Account, side: PositionSide, today: int) -> list[Or
     return orders
 
 
+def order_of(command: BustTrade, direction: int) -> int:
+    """Return the buyer's (+1) or the seller's (-1) order, or 0 if the command does not name it."""
+    if not isinstance(command, BustDetailedTrade):
+        return 0
+    return command.buy_order_id if direction > 0 else command.sell_order_id
+
+
 def _execute(state: State, command: BustTrade, planned: Plan, events: list[Event]) -> None:
     instrument, prices = planned.instrument, planned.prices
     name, price, volume = instrument.instrument_id, command.price_ticks, command.volume
@@ -388,10 +395,7 @@ def _execute(state: State, command: BustTrade, planned: Plan, events: list[Event
         account.book(-event.fee_units, event.profit_units)
         account.reprice(position, side)
         events.append(event)
-        entry_order_id = 0
-        if isinstance(command, BustDetailedTrade):
-            entry_order_id = command.buy_order_id if event.direction > 0 else command.sell_order_id
-        brackets.follow_position(state, account, instrument, events, entry_order_id, volume)
+        brackets.follow_position(state, account, instrument, events, order_of(command, event.direction), volume)
     for account, *_ in planned.reversals:
         loss_limit.follow_correction(state, account, events)
     if instrument.last_ticks != last_ticks:  # the wrong price may have locked other holders

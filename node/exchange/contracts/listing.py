@@ -248,7 +248,7 @@ def move_to_limits(state: State, instrument: Instrument, old_limits: tuple[int, 
     if not state.rules.follows_source_limits:
         return
     for order in _outside_limits(instrument):
-        if order.source != LIQUIDATION and not _is_queued_stop(state, order):  # those are sent again
+        if order.source != LIQUIDATION and not is_queued_stop(state, order):  # those are sent again
             source_limits.move_order(state, order, events)
     source_limits.move_conditionals(state, instrument, old_limits, events)
 
@@ -552,7 +552,7 @@ def _change_identity(state: State, instrument: Instrument, terms: Terms, prices:
         instrument.played.mark_ticks = instrument.played.mark_ticks and instrument.last_ticks
 
 
-def _is_queued_stop(state: State, order: Order) -> bool:
+def is_queued_stop(state: State, order: Order) -> bool:
     legs = state.triggers.legs_of(order.instrument.instrument_id, order.account.account_id)
     return any(leg.queued_order_id == order.order_id for leg in legs)
 
@@ -575,7 +575,7 @@ def follow_holders(
     lower, upper = instrument.lower_limit_ticks, instrument.upper_limit_ticks
     staying = []
     for order in orders:
-        if lower < order.price_ticks < upper and _is_queued_stop(state, order):  # the stop will send another order
+        if lower < order.price_ticks < upper and is_queued_stop(state, order):  # the stop will send another order
             state.matcher.cancel(order, BRACKET_TRIGGERED, state.time_ns, events)
         elif lower <= order.price_ticks <= upper:
             staying.append(order)

@@ -165,6 +165,18 @@ def payers(account: Account) -> Iterator[Account]:
             yield other
 
 
+def shares_of_debit(state: State, account: Account, debit: int) -> Iterator[tuple[Account, int]]:
+    """Yield the accounts that would bear a debit, with their amounts. The owner's other accounts repay a debt."""
+    yield account, debit
+    debt = debit - account.balance()
+    if debt <= 0 or not state.rules.debts_bind:
+        return
+    for other in payers(account):
+        if amount := min(debt, other.spare()):
+            debt -= amount
+            yield other, amount
+
+
 def _withhold(account: Account, profit: int) -> None:
     """Block the withdrawal of an account's settled profit. The part of the profit that repaid the account's own debt is
     left out, so that later deposits stay withdrawable.

@@ -228,6 +228,7 @@ class Rules(NamedTuple):
     reports_removed_quotes: bool = False  # an auction has an event for the market's orders that it removes
     suspends_issued_keys: bool = False  # an issued key depends on its issuer (`issued_keys`)
     resets_end_keys: bool = False  # SetPassword revokes the user's keys, and users record who granted them Admin
+    checks_previews: bool = False  # a command can carry the consequences that its preview showed
     cursors_have_rights: bool = False  # a cursor of the change feed records which tables its reader saw in full
     audits_outcomes: bool = False  # an audit row has a covered debt's amount, and marks a repeated settlement
     cancels_products: bool = False  # CancelAll can name a product, and then covers all of its months
@@ -635,6 +636,7 @@ SIXTEEN: Final = FIFTEEN._replace(
         "a reader of the change feed who may no longer see all accounts gets an error (their rows were skipped)",
         "an account can have a daily loss limit, a limit of total lots and a list of allowed products",
         "the history records conditional orders, margin calls, liquidations and changes of limits",
+        "a confirmed correction, change or settlement is rejected if it would do more than its preview showed",
         "a rejected withdrawal names the profit that unpaid debts withhold (it gave no reason)",
     ),
     cancels_products=True,
@@ -650,6 +652,7 @@ SIXTEEN: Final = FIFTEEN._replace(
     suspends_issued_keys=True,
     resets_end_keys=True,
     cursors_have_rights=True,
+    checks_previews=True,
 )
 
 LEVELS: Final = (

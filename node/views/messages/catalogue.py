@@ -1045,6 +1045,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "该委托为只挂单委托，改为价格 {price} 会立即成交",
     ),
     "plain_text": ("rejected: {text}", "已拒绝：{text}"),
+    "preview_outdated": (
+        "nothing was changed; preview the request again, and confirm its new consequences",
+        "未做任何更改；请重新预览，并确认新的影响",
+    ),
     "price_given_twice": (
         "instrument {instrument_id!r} appears twice; give one price per instrument",
         "合约 {instrument_id!r} 出现了两次，每个合约只能有一个结算价",

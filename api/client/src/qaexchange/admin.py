@@ -26,6 +26,7 @@ from qaexchange.bodies.admin.managed import MarketOpening as MarketOpening
 from qaexchange.bodies.admin.managed import PriceBand as PriceBand
 from qaexchange.bodies.admin.managed import TradingDay as TradingDay
 from qaexchange.bodies.admin.previews import ChangePreview as ChangePreview
+from qaexchange.bodies.admin.previews import Consequences as Consequences
 from qaexchange.bodies.admin.previews import MonthChange as MonthChange
 from qaexchange.bodies.admin.previews import SettlementPreview as SettlementPreview
 from qaexchange.bodies.admin.products import ProductChange as ProductChange

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from node.exchange.codec import as_row
 from node.exchange.commands import InstrumentTerms
 from node.exchange.contracts.change_state import RunningChange
 from node.exchange.contracts.instruments import Instrument
@@ -90,7 +91,7 @@ def load_import(machine: Machine, row: list[Any]) -> None:
 
 def instrument_rows(machine: Machine) -> Rows:
     for instrument in machine.instruments.values():
-        yield instrument.venue.name, instrument.terms, *INSTRUMENT.values(instrument)
+        yield instrument.venue.name, as_row(instrument.terms), *INSTRUMENT.values(instrument)
 
 
 def load_instrument(machine: Machine, row: list[Any]) -> None:

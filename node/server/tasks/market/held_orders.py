@@ -28,7 +28,7 @@ from node.exchange import commands as kinds
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.machine import Machine
 from node.exchange.trading_day import sessions
-from node.server.tasks.market.stepped_changes import SteppedChanges, is_change
+from node.server.tasks.market.stepped_changes import SteppedChanges, is_change, prefixes
 
 POLL_S: Final = 0.002
 WAIT_SHARE: Final = 2 / 3  # of a command's timeout; it is then proposed anyway, and the rest is for its commit
@@ -45,7 +45,7 @@ OF_SESSIONS: Final = (
     kinds.ArmSession, kinds.LoseSession, kinds.OpenFixSession, kinds.AdvanceFixSession, kinds.ControlFixSession,
 )  # fmt: skip
 _ADVANCE_CLOCK: Final = encode_command(kinds.AdvanceClock())
-_SETTLE_DAY: Final = encode_command(kinds.SettleDay(0))[:2]  # the number of its fields, and its tag
+_SETTLE_DAY: Final = prefixes(kinds.SettleDay)
 
 
 @dataclass(frozen=True, slots=True)

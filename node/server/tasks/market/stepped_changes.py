@@ -19,13 +19,16 @@ from node.exchange.contracts import change_steps, listing
 from node.exchange.events import ChangeContinued, ChangePaused, Event
 
 
-def _prefix(kind: type[Command]) -> bytes:
-    """Return the first bytes of every command of a kind: the number of its fields, and its tag."""
-    count = len(kind.__struct_fields__)
-    return msgspec.msgpack.encode([kind.__struct_config__.tag, *[None] * count])[:-count]
+def prefixes(*kinds: type[Command]) -> tuple[bytes, ...]:
+    """Return the possible first bytes of commands that have a preview: the number of their fields, and their tag."""
+    return tuple(
+        msgspec.msgpack.encode([kind.__struct_config__.tag, *[None] * count])[:-count]
+        for kind in kinds
+        for count in (len(kind.__struct_fields__), len(kind.__struct_fields__) - 1)  # with and without `previewed`
+    )
 
 
-_PREFIXES: Final = tuple(map(_prefix, change_steps.HANDLERS))
+_PREFIXES: Final = prefixes(*change_steps.HANDLERS)
 
 
 def is_change(raw: bytes) -> bool:

@@ -85,7 +85,8 @@ async def test_bust_matches_its_preview_and_reaches_every_client(node, office):
         preview = await data(office.post(BUST, json=bust(wrong, dry_run=True, request_id="one")))
         assert node.machine.index == index
         done = await data(office.post(BUST, json=bust(wrong, request_id="one")))
-        assert {**preview, "dry_run": False} == done
+        del preview["consequences"]
+        assert preview | {"dry_run": False} == done
         assert (done["last_price"], done["open_interest"]) == (70_020, 2)
         assert [(one["balance"], one["margin"]) for one in done["accounts"]] == [
             (10_000_000 + 100 - 35, 70_000),
@@ -156,7 +157,8 @@ async def test_settlement_correction_matches_its_preview_and_reaches_every_clien
         preview = await data(office.post(SETTLEMENT, json={**asked, "dry_run": True}))
         assert node.machine.accounts[thin].liquidating
         done = await data(office.post(SETTLEMENT, json=asked))
-        assert {**preview, "dry_run": False} == done
+        del preview["consequences"]
+        assert preview | {"dry_run": False} == done
         assert (done["prices"][0]["lower_limit"], done["prices"][0]["upper_limit"]) == (63_000, 77_010)
         assert [(one["account_id"], one["balance"], one["liquidation"]) for one in done["accounts"]] == [
             (thin, 80_065, "called_off"),

@@ -36,12 +36,10 @@ def wild_command(rng: random.Random) -> commands.Command:
     kind = rng.choice(tuple(HANDLERS))
     if kind is commands.RaiseRules:  # the leader proposes only levels that it supports
         return commands.RaiseRules(rng.choice([level for level in WILD if level <= NEWEST.level]), rng.choice(TEXTS))
-    if issubclass(kind, commands.PaymentCondition | commands.HaltCondition | commands.RulesChange):  # a newer field
-        return kind(*(wild_value(rng, hint) for hint in types_of(kind)[:-1]))
     return kind(*(wild_value(rng, hint) for hint in types_of(kind)))
 
 
 @cache
 def types_of(kind: type[commands.Command]) -> list[object]:
-    """Return a command's field types. Cached, because msgspec re-evaluates annotations on every call."""
-    return [field.type for field in msgspec.structs.fields(kind)]
+    """Return a command's field types, except of added fields. Cached, because msgspec evaluates them on every call."""
+    return [field.type for field in msgspec.structs.fields(kind) if field.default is not None]

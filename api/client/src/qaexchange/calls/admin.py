@@ -332,7 +332,12 @@ class AdminCalls:
 
     @write("PUT", "/admin/instrument/<instrument_id>")
     def modify_instrument(
-        self, instrument_id: str, *, expected_version: int | None = None, **terms: Unpack[o.Terms]
+        self,
+        instrument_id: str,
+        *,
+        expected_version: int | None = None,
+        preview_token: str | None = None,
+        **terms: Unpack[o.Terms],
     ) -> o.InstrumentChange:
         """Change an instrument's contract terms. Rejected if they have changed since `expected_version`."""
 
@@ -353,7 +358,12 @@ class AdminCalls:
 
     @write("PUT", "/admin/products/<product>")
     def modify_product(
-        self, product: str, *, reset: Sequence[str] | None = None, **terms: Unpack[o.ProductTerms]
+        self,
+        product: str,
+        *,
+        reset: Sequence[str] | None = None,
+        preview_token: str | None = None,
+        **terms: Unpack[o.ProductTerms],
     ) -> o.ProductChange:
         """Change the margins, fees, limits or hours of all months of a product, including those listed later.
 
@@ -762,6 +772,7 @@ class AdminCalls:
         account_id: str | None = None,
         order_id: str | None = None,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
     ) -> corrections.OrdersCancelled:
         """Cancel any user's order or conditional order, or all orders of an account. `dry_run` returns a preview."""
@@ -775,6 +786,7 @@ class AdminCalls:
         *,
         corrects: int | None = None,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
         unless_equal_after: int | None = None,
     ) -> corrections.CashAdjusted:
@@ -791,13 +803,20 @@ class AdminCalls:
         *,
         suspended: bool = False,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
     ) -> corrections.Relisted:
         """Undo the delisting of an instrument. `dry_run` returns a preview."""
 
     @write("POST", "/admin/corrections/liquidation")
     def call_off_liquidation(
-        self, account_id: str, reason: str, *, dry_run: bool = False, request_id: str | None = None
+        self,
+        account_id: str,
+        reason: str,
+        *,
+        dry_run: bool = False,
+        preview_token: str | None = None,
+        request_id: str | None = None,
     ) -> corrections.LiquidationCalledOff:
         """End an account's forced liquidation. `dry_run` returns a preview."""
 
@@ -828,7 +847,7 @@ class AdminCalls:
         """Return the current risk parameters."""
 
     @write("PUT", "/admin/risk/parameters")
-    def set_risk_parameters(self, **rules: Unpack[o.RiskRules]) -> m.Receipt:
+    def set_risk_parameters(self, *, preview_token: str | None = None, **rules: Unpack[o.RiskRules]) -> m.Receipt:
         """Change the given risk parameters."""
 
     @post("/admin/risk/parameters/preview")
@@ -991,7 +1010,7 @@ class AdminCalls:
         """Preview the settlement: prices, account changes and liquidations. `prices` apply to the preview only."""
 
     @write("POST", "/admin/settlement/execute")
-    def settle(self, trading_day: str) -> o.Settlement:
+    def settle(self, trading_day: str, *, preview_token: str | None = None) -> o.Settlement:
         """Settle the current trading day. `trading_day` must name it, so that a retry cannot settle the next day too.
 
         On a large exchange, the result has the status "running" and settlement continues in the background.
@@ -1005,6 +1024,7 @@ class AdminCalls:
         reason: str,
         *,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
     ) -> o.TradeBust:
         """Cancel a trade of the current trading day, reversing the positions, fees and profit of both sides."""
@@ -1017,6 +1037,7 @@ class AdminCalls:
         *,
         trading_day: str | None = None,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
     ) -> o.SettlementCorrection:
         """Correct prices of the last settlement, whose day you give as `trading_day`.

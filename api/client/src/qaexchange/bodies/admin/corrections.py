@@ -9,6 +9,7 @@ from decimal import Decimal
 
 import msgspec
 
+from qaexchange.bodies.admin.previews import Consequences
 from qaexchange.bodies.receipts import Receipt
 
 
@@ -19,6 +20,7 @@ class Correction(msgspec.Struct, kw_only=True):
     dry_run: bool = False  # this is a preview, and nothing was changed
     repeated: bool = False  # an earlier request with the same `request_id` made the correction
     receipt: Receipt | None = None
+    consequences: Consequences | None = None
 
 
 class OrdersCancelled(Correction, kw_only=True):

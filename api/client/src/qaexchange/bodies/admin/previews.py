@@ -26,6 +26,16 @@ class AccountEffect(msgspec.Struct):
     username: str = ""  # of the owner
 
 
+class Consequences(msgspec.Struct):
+    """What a previewed request would do to accounts. Pass `preview_token` with the request to allow no more."""
+
+    preview_token: str  # confirms this preview
+    liquidations: int  # forced liquidations that it would start
+    debts: int  # accounts that it would leave in debt
+    cancelled_orders: int  # orders and conditional orders that it would cancel
+    account_ids: list[str]  # up to ten of the accounts that it would liquidate or leave in debt
+
+
 class PreviewPrice(msgspec.Struct):
     """The settlement price that an instrument would get now, and the pricing rule that determines it."""
 
@@ -52,6 +62,7 @@ class SettlementPreview(msgspec.Struct):
     accounts_total: int  # all accounts with positions
     liquidations: list[AccountEffect]  # accounts that would be liquidated at the next opening, largest shortfall first
     liquidations_total: int
+    consequences: Consequences | None = None
 
 
 class ValueChange(msgspec.Struct):
@@ -82,3 +93,4 @@ class ChangePreview(msgspec.Struct):
     accounts_over_position_limit: int  # they keep their lots but cannot open more
     month_changes: list[MonthChange] = []  # every value that would change in any month; `changes` has only one month
     warning: str | None = None  # the warning that the change would return, apart from `liquidations_total`
+    consequences: Consequences | None = None

@@ -6,6 +6,7 @@ from decimal import Decimal
 
 import msgspec
 
+from qaexchange.bodies.admin.previews import Consequences
 from qaexchange.bodies.receipts import Receipt
 
 
@@ -40,6 +41,7 @@ class TradeBust(msgspec.Struct):
     open_interest: int | None = None
     accounts: list[ReversedFill] = []
     warning: str | None = None  # set if an account keeps a payment of the insurance fund
+    consequences: Consequences | None = None
 
 
 class CorrectedPrice(msgspec.Struct):
@@ -79,3 +81,4 @@ class SettlementCorrection(msgspec.Struct):
     liquidations_called_off: int = 0
     liquidations_started: int = 0
     warning: str | None = None  # names effects of the wrong price that the correction does not undo
+    consequences: Consequences | None = None

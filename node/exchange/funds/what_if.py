@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import heapq
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -78,23 +77,3 @@ def starts_liquidation(effect: Effect, scenario: Scenario, risk_now: RiskParamet
     if level_of(risk_now, effect.before.margin, balance) == LIQUIDATION:
         return False
     return level_of(scenario.risk, effect.after.margin, balance) == LIQUIDATION
-
-
-class Ranking:
-    """Counts the accounts that a proposed change would affect, and keeps the `limit` with the highest sort key.
-
-    On a tie, the account that was added first is kept.
-    """
-
-    def __init__(self, limit: int) -> None:
-        self.count = 0
-        self._limit = limit
-        self._heap: list[tuple[tuple[int, ...], int, Effect]] = []
-
-    def add(self, effect: Effect, *key: int) -> None:
-        self.count += 1
-        push = heapq.heappush if len(self._heap) < self._limit else heapq.heappushpop
-        push(self._heap, (key, -self.count, effect))
-
-    def highest_first(self) -> list[Effect]:
-        return [effect for _, _, effect in sorted(self._heap, reverse=True)]
