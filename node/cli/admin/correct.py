@@ -19,7 +19,9 @@ from node.cli.subcommands import Reason, RequestId, group, subcommand
 from node.host.terminal.screen import say
 from qaexchange import SyncClient
 from qaexchange.bodies.admin.corrections import CashAdjusted, LiquidationCalledOff, OrdersCancelled, Relisted
+from qaexchange.bodies.admin.previews import Consequences
 from qaexchange.bodies.admin.trade_corrections import SettlementCorrection, TradeBust
+from qaexchange.errors import Conflict
 
 app = group("Correct mistakes. Each command shows a preview and asks before it changes anything.")
 
@@ -38,14 +40,40 @@ def confirmed(
     """
     if dry_run:
         return _warned(send(dry_run=True, request_id=request_id))
-    if not yes:
-        interactive = sys.stdin.isatty()
-        say(describe(_warned(send(dry_run=True, request_id=request_id))), err=interactive)
-        if not interactive:
-            raise RequestFailed("nothing was changed; add --yes to make this correction")
-        if not typer.confirm("Make this correction?", err=True):
-            raise RequestFailed("nothing was changed")
-    return _warned(send(request_id=request_id))
+    if yes:
+        return _warned(send(request_id=request_id))
+    while True:
+        preview = _warned(send(dry_run=True, request_id=request_id))
+        consequences = getattr(preview, "consequences", None)
+        _ask(describe(preview) + _harm(consequences))
+        token = {"preview_token": consequences.preview_token} if consequences else {}
+        try:
+            return _warned(send(request_id=request_id, **token))
+        except Conflict as error:
+            if error.name != "PREVIEW_OUTDATED":
+                raise
+        say("Nothing was changed, because the correction would now do more than the preview showed.", err=True)
+
+
+def _ask(preview: str) -> None:
+    """Show a preview. Raises RequestFailed unless the user confirms it."""
+    interactive = sys.stdin.isatty()
+    say(preview, err=interactive)
+    if not interactive:
+        raise RequestFailed("nothing was changed; add --yes to make this correction")
+    if not typer.confirm("Make this correction?", err=True):
+        raise RequestFailed("nothing was changed")
+
+
+def _harm(consequences: Consequences | None) -> str:
+    """Return a line about the liquidations, debts and cancelled orders of a preview, if it has any."""
+    if consequences is None or not (consequences.account_ids or consequences.cancelled_orders):
+        return ""
+    counts = (
+        f"liquidations: {consequences.liquidations:,}, accounts in debt: {consequences.debts:,}, "
+        f"cancelled orders: {consequences.cancelled_orders:,}"
+    )
+    return f"\nIn all, {counts}"
 
 
 def _warned(result: Any) -> Any:

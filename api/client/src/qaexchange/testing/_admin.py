@@ -35,10 +35,11 @@ class AdminClient(SyncClient):
         *,
         trading_day: str | None = None,
         dry_run: bool = False,
+        preview_token: str | None = None,
         request_id: str | None = None,
     ) -> SettlementCorrection:
         if trading_day is None and (settled := self.settlements(page_size=1).items):
             trading_day = settled[0].settlement_date
         return super().correct_settlement(
-            prices, reason, trading_day=trading_day, dry_run=dry_run, request_id=request_id
+            prices, reason, trading_day=trading_day, dry_run=dry_run, preview_token=preview_token, request_id=request_id
         )
