@@ -53,7 +53,7 @@ async def test_every_correction_matches_its_preview_and_notifies_the_owner(node,
         async def correct(words: str, kind: str) -> dict:
             preview = json.loads(await typed(f"correct {words} --reason oops --dry-run --json"))
             done = json.loads(await typed(f"correct {words} --reason oops --yes --json"))
-            assert done | {"dry_run": True, "receipt": None} == preview
+        assert done | {"dry_run": True, "receipt": None} == preview | {"consequences": None}
             while (notice := await owner.hear("notice"))["kind"] == "liquidation_started":
                 pass
             assert (notice["kind"], notice["message"][-4:], notice["message_zh"][-4:]) == (kind, "oops", "oops")
