@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 
 import pytest
+import trio
 
 from node.exchange.commands import (
     AdvanceClock,
@@ -15,6 +16,7 @@ from node.exchange.commands import (
     PlaceConditional,
     PlaceOrder,
     RaiseRules,
+    Withdraw,
 )
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role
@@ -43,6 +45,20 @@ async def test_cash_needs_confirmation_and_is_booked_once(node, typed, admin):
     assert node.machine.accounts[hers].balance() == -500.5 * YUAN
 
 
+async def test_a_correction_that_would_do_more_asks_again(node, typed, admin, monkeypatch):
+    _, hers = await node.add_trader("ada", cash=100)
+    previews = []
+
+    def confirm_after_a_withdrawal(preview: str) -> None:
+        if not previews:
+            trio.from_thread.run(node.apply, Withdraw(hers, 90 * YUAN))
+        previews.append(preview)
+
+    monkeypatch.setattr("node.cli.admin.correct._ask", confirm_after_a_withdrawal)
+    assert "owes 70" in await typed(f"correct cash {hers} --amount -80 --reason typo")
+    assert ["accounts in debt: 1" in preview for preview in previews] == [False, True]
+
+
 async def test_every_correction_matches_its_preview_and_notifies_the_owner(node, typed, admin):
     ada, hers = await node.add_trader("ada", cash=1_000_000)
     stop = PlaceConditional(hers, COPPER, 1, 0, 1, 0, 7_100, 2, 0, 7_100)
@@ -53,7 +69,7 @@ async def test_every_correction_matches_its_preview_and_notifies_the_owner(node,
         async def correct(words: str, kind: str) -> dict:
             preview = json.loads(await typed(f"correct {words} --reason oops --dry-run --json"))
             done = json.loads(await typed(f"correct {words} --reason oops --yes --json"))
-        assert done | {"dry_run": True, "receipt": None} == preview | {"consequences": None}
+            assert done | {"dry_run": True, "receipt": None} == preview | {"consequences": None}
             while (notice := await owner.hear("notice"))["kind"] == "liquidation_started":
                 pass
             assert (notice["kind"], notice["message"][-4:], notice["message_zh"][-4:]) == (kind, "oops", "oops")
