@@ -198,3 +198,14 @@ def test_bad_rules_change_nothing(rules):
 
 def test_the_upgrade_to_level_16_announces_the_rules():
     assert [rules.level for rules in LEVELS if "daily loss limit" in " ".join(rules.corrects)] == [16]
+
+
+def test_a_pending_stop_opens_nothing_in_a_product_that_is_no_longer_allowed():
+    desk = Desk()
+    desk.do(commands.PlaceConditional(desk.me, CU, BUY, 0, 1, 1, 0, 2, 0, 7_100))
+    (stop,) = desk.mine.conditionals.values()
+    desk.set_rules(products=["SHFE.al"])
+    desk.place(desk.maker, SELL, 1, 7_150)
+    desk.move_to(7_100)
+    assert (stop.state, desk.held()) == (ConditionalState.FAILED, 0)
+    assert "SHFE.al" in stop.detail
