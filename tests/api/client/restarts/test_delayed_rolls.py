@@ -1,5 +1,7 @@
 """While a roll waits, a closing stop protects the lots in the old month. `vnpy/roll_restarts.py` checks templates."""
 
+from collections import Counter
+
 import pytest
 
 from qaexchange.strategy import Strategy
@@ -65,3 +67,131 @@ def test_a_saved_stop_says_that_its_contract_has_expired(capsys):
     market.rolls["ru"] += 1
     market.start(holder(3), ["ru"])
     assert f"dropped the saved stop SELL 3 {OLD} at 970: its contract has expired" in capsys.readouterr().out
+
+
+class Uneven(Products):
+    """Each month can have a price of its own, or no bids. An order to sell trades at most `bid_lots`."""
+
+    bid_lots = 1_000
+
+    def __init__(self):
+        super().__init__()
+        self.premiums = Counter()
+        self.without_bids = set()
+
+    def price_of(self, month):
+        return super().price_of(month) + self.premiums[month]
+
+    def klines(self, name, **query):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(self, "premiums", Counter())  # the closes are from before the roll
+            return super().klines(name, **query)
+
+    def tick(self, name):
+        tick = super().tick(name)
+        if name in self.without_bids:
+            vars(tick).update(bid_price=None, bid_volume=0)
+        return tick
+
+    def _match(self, order):
+        if order.direction == "BUY":
+            super()._match(order)
+        elif order.instrument_id not in self.without_bids:
+            volume = order.volume
+            order.volume = min(volume, self.bid_lots)
+            super()._match(order)
+            if order.volume < volume:
+                vars(order).update(volume=volume, status="Cancelled")
+
+
+def acting(actions):
+    """Return a holder of three lots, which takes the first of a list's actions at each tick."""
+
+    class Actor(holder(99)):
+        def on_tick(self, tick):
+            if actions:
+                actions.pop(0)(self)
+
+    return Actor
+
+
+def lock_and_roll(market):
+    market.without_bids.add(OLD)
+    market.rolls["ru"] += 1
+
+
+def test_an_exit_by_target_takes_the_first_bid_in_the_old_month():
+    def leave(_):
+        actions.append(lambda strategy: strategy.target("ru", 0))
+
+    def unlock(market):
+        market.without_bids.clear()
+        market.premiums[OLD] = -40
+
+    actions = []
+    market = Uneven()
+    market.start(acting(actions), ["ru"], *WAIT, lock_and_roll, *WAIT, leave, *WAIT, unlock)
+    assert not +market.held
+
+
+def test_a_stop_closes_the_new_months_lots_while_the_old_month_has_no_bids():
+    def add(_):
+        actions.append(lambda strategy: strategy.submit("ru", "BUY", "OPEN", 1))
+
+    actions = []
+    market = Uneven()
+    market.start(acting(actions), ["ru"], *WAIT, lock_and_roll, *WAIT, add, *WAIT, move(-30), *WAIT)
+    assert ("BUY", NEW) in [(trade.direction, trade.instrument_id) for trade in market.traded]
+    assert +market.held == {(OLD, "BUY"): 3}
+
+
+def test_a_stop_cancels_an_exit_that_rests_in_the_old_month():
+    def sell(strategy):
+        assert strategy.submit("ru", "SELL", "CLOSE", 3, 1_200).instrument_id == OLD
+        market.move("ru", -10)  # before the order arrives
+
+    actions = []
+    market = Uneven()
+    steps = [*WAIT, suspend_and_roll, *WAIT, lambda _: actions.append(sell), resume, *WAIT]
+    market.start(acting(actions), ["ru"], *steps, move(-30), *WAIT)
+    assert not +market.held
+
+
+@pytest.mark.parametrize("bid_lots", [1, 3])
+@pytest.mark.parametrize("old_ticks_first", [False, True])
+def test_a_stop_that_trails_the_new_month_does_not_end_an_ordinary_roll(old_ticks_first, bid_lots):
+    """The new month opens 40 higher, and the old one does not."""
+
+    def trail(strategy):
+        strategy.modify(strategy.orders("ru")[-1], 1_210)
+
+    def roll(market):
+        market.rolls["ru"] += 1
+        market.premiums[NEW] = 40
+        market.bid_lots = bid_lots
+        if old_ticks_first:
+            market.suspended.add("ru")
+        actions.append(trail)
+
+    actions = []
+    market = Uneven()
+    market.start(acting(actions), ["ru"], *WAIT, roll, resume, *WAIT, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 3}
+
+
+def test_a_stop_survives_two_more_rolls_after_an_interrupted_one():
+    def submit(new):
+        return market.kill() if new.offset == "OPEN" else Products.submit(market, new)
+
+    market = Products()
+    market.start(holder(3), ["ru"], *WAIT)
+    market.rolls["ru"] = 1
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(market, "submit", submit)
+        market.start(holder(3), ["ru"], *WAIT)
+    assert not +market.held
+    market.rolls["ru"] = 3
+    market.start(holder(3), ["ru"], *WAIT)
+    assert +market.held == {(month_of("ru", 3), "BUY"): 3}
+    market.start(holder(3), ["ru"], move(-30), *WAIT)
+    assert not +market.held

@@ -166,3 +166,38 @@ def test_an_interrupted_roll_out_of_a_named_month_keeps_its_lots(killed_at, caps
     assert restored(market, "ru", RU) == [(market.main_of("ru"), STOP + GAP)]
     assert +market.held == {(market.main_of("ru"), "BUY"): 2}
     assert "warning" not in capsys.readouterr().out
+
+
+def test_a_products_position_leaves_out_the_lots_that_stay_in_a_named_month():
+    def on_tick(self, tick):
+        if market.held["SHFE.ru2102", "BUY"] and tick.instrument_id == RU and not self.position(RU):
+            self.submit(RU, "SELL", "OPEN", 3)
+        positions.append(self.position("ru"))
+
+    positions = []
+    market = Products()
+    market.start(buying("ru"), ["ru", RU], id)
+    market.start(placing(on_tick=on_tick), ["ru", RU], lambda _: market.rolls.update(ru=1), *[id] * 5)
+    market.start(placing(on_tick=on_tick), ["ru", RU], id)
+    assert +market.held == {(market.main_of("ru"), "BUY"): 2, (RU, "SELL"): 3}
+    assert set(positions) == {2}
+
+
+def test_an_interrupted_roll_leaves_a_named_months_stop_with_its_lots():
+    def on_order(self, order):
+        if order.status == "Filled" and order.offset != "OPEN":
+            self.submit(RU, "BUY", "OPEN", 1)
+            self.submit_stop(RU, "SELL", "CLOSE", 1, 900)
+
+    def submit(new):
+        return Products.submit(market, new) if new.instrument_id == RU else market.kill()
+
+    market = Products()
+    market.start(buying("ru"), ["ru", RU], id)
+    market.rolls["ru"] = 1
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(market, "submit", submit)
+        market.start(placing(on_order=on_order), ["ru", RU], *[id] * 3)
+    assert +market.held == {(RU, "BUY"): 1}
+    assert sorted(restored(market, "ru", RU)) == [(RU, 900), (market.main_of("ru"), STOP + GAP)]
+    assert +market.held == {(market.main_of("ru"), "BUY"): 2, (RU, "BUY"): 1}

@@ -5,6 +5,7 @@ The account's trades say what is right: `pos` is what its own orders add up to, 
 
 import json
 import random
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -259,3 +260,64 @@ def test_a_stop_closes_the_old_month_while_the_roll_waits(restarts):
         steps = []
     market.run(Holder, *steps, *[90] * 4, check, Suspended.resume, *[100] * 4, check)
     assert market.pos == 0
+
+
+@pytest.mark.parametrize("manual", [0, 2])
+def test_a_stop_for_all_lots_closes_the_rest_of_a_partly_closed_month(manual):
+    class Holder(CtaTemplate):
+        def on_init(self):
+            pass
+
+        def on_tick(self, tick):
+            market.pos = self.pos
+            if tick.last_price == 101:
+                self.buy(101, 5)
+                self.sell(90, 5, stop=True)
+
+    def check(_):
+        assert +market.held == +Counter({(OLD, 1): manual})
+
+    market = Suspended()
+    market.is_suspended = False
+    market.run(Holder, 101)
+    market.trade(OLD, "BUY", "OPEN", manual)
+    market.run(Holder, Suspended.settle)
+    assert +market.held == {(OLD, 1): 3 + manual}
+    market.is_suspended = True
+    market.depth = 5
+    market.run(Holder, *[90] * 4, check, Suspended.resume, *[100] * 6, check)
+    assert market.pos == 0
+
+
+def test_a_restored_stop_leaves_the_old_months_lots_to_a_new_stop_at_the_same_tick():
+    class Locked(TwoMonths):
+        """The old month has no bids after the roll, until it has fallen to 90."""
+
+        has_fallen = False
+
+        def fall(self):
+            self.has_fallen = True
+            self.depth = 5
+
+        def tick(self, name):
+            tick = super().tick(name)
+            if name == OLD and self.main == NEW:
+                vars(tick).update({"last_price": 90, "bid_price": 90} if self.has_fallen else {"bid_price": None})
+            return tick
+
+    class Holder(CtaTemplate):
+        def on_init(self):
+            pass
+
+        def on_tick(self, tick):
+            if tick.last_price == 101:
+                self.buy(101, 5)
+                self.sell(90, 5, stop=True)
+            elif tick.last_price == 102:
+                self.buy(200, 5, stop=True)  # so both closing stops stay
+                self.sell(95, 5, stop=True, net=True)
+
+    market = Locked()
+    market.run(Holder, 101, Locked.settle)
+    market.run(Holder, 100, 102, 100, Locked.fall, 100, 100)
+    assert not +market.held

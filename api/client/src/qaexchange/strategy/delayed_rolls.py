@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 
 class DelayedRolls:
-    """A roll is delayed once either month has had a new price, and the old month could not be closed."""
+    """A roll is delayed once either month has had a new price, and the old month could not be closed. The delay ends
+    when the roll closes a lot.
+    """
 
     def __init__(self, trader: Trader) -> None:
         self._trader = trader
@@ -28,7 +30,7 @@ class DelayedRolls:
     def before_roll(self, old: Watch) -> None:
         """Let the stops that have triggered go on at the old month's tick, because the new month may have none."""
         move = self._trader.rolling.moves.get(old)
-        if move and old is move.old and move.is_delayed:
+        if move and old is move.old:
             self.send_remainders(old)
 
     def review(self, priced: Collection[Watch]) -> list[Move]:
@@ -50,21 +52,32 @@ class DelayedRolls:
             return []
         guards = {}
         for key, trigger in move.new.triggers.items():
-            if trigger.closes and trigger.sign * watch.carry > 0:
+            if trigger.closes and trigger.sign * move.new.carry < 0 < trigger.sign * watch.carry:
                 fire = partial(_fire, move.new, key, trigger)
                 guard = Trigger(trigger.stop, trigger.sign, round(trigger.price - move.gap, 4), fire, closes=True)
                 guards[trigger] = move.guards.get(trigger, guard)
         move.guards = guards
         return list(guards.values())
 
-    def due_stops(self, old: Watch) -> list[Any]:
-        """Return the stops that the old month's price has reached. They act before the roll."""
+    def due_guards(self, old: Watch) -> list[Trigger]:
+        """Return the guards that the old month's price has reached, if it can trade. Their stops act before the roll.
+
+        A tick does not count for a stop that was placed or changed after it, perhaps at a newer price of the new month.
+        """
         host = self._trader.host
+        move = self._trader.rolling.moves.get(old)
+        if move is None or old is not move.old or not move.is_delayed:
+            return []
         guards = self.guards(old)
-        if not guards or not isinstance(host, BarHost):
-            return [guard.stop for guard in guards if has_reached(old.tick, guard)]
         price = host.quote(old, old.carry > 0)
-        return [guard.stop for guard in guards if price is not None and (price - guard.price) * guard.sign >= 0]
+        if price is None:
+            return []
+        if isinstance(host, BarHost):
+            return [guard for guard in guards if (price - guard.price) * guard.sign >= 0]
+        if old.tick is not move.checked_tick:
+            move.checked_tick = old.tick
+            move.reached = {guard for guard in guards if has_reached(old.tick, guard)}
+        return [guard for guard in guards if guard in move.reached]
 
 
 def _fire(new: Watch, key: object, trigger: Trigger, stop: Any) -> None:

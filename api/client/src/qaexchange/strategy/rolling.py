@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from qaexchange.requests import Direction
 from qaexchange.strategy.host import NEVER, Change, Request, Trigger, Watch
 from qaexchange.strategy.products import Product, evening_ns
-from qaexchange.strategy.records import Fill, Order, time_of
+from qaexchange.strategy.records import Fill, Order, Tick, time_of
 
 if TYPE_CHECKING:
     from qaexchange.strategy.trader import Trader
@@ -30,6 +30,11 @@ class Move:
     is_delayed: bool = False  # see `DelayedRolls`
     gap: float | None = None  # the new month's price minus the old one's
     guards: dict[Trigger, Trigger] = field(default_factory=dict)  # by the stop's trigger in the new month
+    reached: set[Trigger] = field(default_factory=set)  # the guards that `checked_tick` has reached
+    checked_tick: Tick = field(init=False)  # of the old month
+
+    def __post_init__(self) -> None:
+        self.checked_tick = self.old.tick  # it is from before the roll
 
     def measure_gap(self) -> None:
         """Measure the gap only once, because it can change when the new month gets its first price."""
@@ -114,10 +119,10 @@ class Rolling:
             return missing
         if not watch.position and not any(self._trader.host.lots(watch.contract.instrument_id, missing < 0)):
             watch.carry = 0
-        if self._trader.delayed_rolls.due_stops(watch):
+        if self._trader.delayed_rolls.due_guards(watch):
             return 0
         due = move.begun or not move.new.carry or not move.new.key
-        return missing if due and self._free(watch, "BUY" if missing > 0 else "SELL", 1) else 0
+        return missing if due and self.closable(watch, "BUY" if missing > 0 else "SELL", 1) else 0
 
     def closed(self, watch: Watch) -> None:
         """Open the new month as soon as the old one is closed. Its next tick may be a day away."""
@@ -130,8 +135,15 @@ class Rolling:
                 return
         self._trader.pursue(move.new)
 
-    def _free(self, watch: Watch, direction: Direction, volume: int) -> bool:
-        return any(lots == volume for _, lots in self._trader.closing(watch.contract.instrument_id, direction, volume))
+    def closable(self, old: Watch, direction: Direction, volume: int) -> int:
+        """Return the part of `volume` that one order can close in the old month now."""
+        trader = self._trader
+        name = old.contract.instrument_id
+        if self.by_side:  # the account's other lots are not the template's
+            orders = trader.closing_orders(name, direction)
+            own = [one for one in orders if one.status == "Pending" or one is old.order or one in trader.submitted]
+            volume = min(volume, abs(old.carry) - sum(order.volume - order.filled_volume for order in own))
+        return next((lots for _, lots in trader.closing(name, direction, volume)), 0)
 
     def awaited(self, watch: Watch, direction: str) -> Move | None:
         """Return the roll that has yet to bring lots which an order in this direction would close."""
@@ -140,7 +152,7 @@ class Rolling:
 
     def route(self, watch: Watch, direction: Direction, volume: int, price: float | None) -> tuple[Watch, float | None]:
         """Return the month and the price for a closing order: those of the old month if it can trade at once."""
-        if (move := self.awaited(watch, direction)) and self._free(move.old, direction, volume):
+        if (move := self.awaited(watch, direction)) and self.closable(move.old, direction, volume) == volume:
             if price is None:
                 return move.old, None
             old, new = (self._trader.host.quote(one, direction == "BUY") for one in (move.old, watch))
@@ -170,6 +182,7 @@ class Rolling:
         self.unseen = fill
         if watch.order is not None and watch.order.order_id == fill.order_id and (part := overlap(lots, watch.carry)):
             self.fills[fill] = move.old.contract.instrument_id, abs(part)
+            move.is_delayed = False
         if watch is move.new and watch.carry:
             move.day_end_ns = _day_end_ns(fill.time_ns)
         elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):

@@ -94,12 +94,9 @@ class StopKeeper:
             trader.watch(key)
         for key, product in trader.products.items():
             for _, month in product.rolls[:-1]:
-                if month in trader.watches and trader.watches[month].named:
-                    must_roll = month == saved_months.get(key)
-                else:
-                    awaits_lots = month == saved_months.get(key) and product.former  # its stops moved ahead of them
-                    must_roll = bool(self._lots[month, "SELL"] or self._lots[month, "BUY"] or awaits_lots)
-                if must_roll:
+                is_named = month in trader.watches and trader.watches[month].named
+                has_lots = self._lots[month, "SELL"] or self._lots[month, "BUY"]
+                if month == saved_months.get(key) or (has_lots and not is_named):  # stops can move ahead of their lots
                     trader.add_former(product, month)
         for name, watch in trader.watches.items():
             watch.position = self._lots[name, "SELL"] - self._lots[name, "BUY"]
@@ -182,7 +179,8 @@ class StopKeeper:
         product = trader.products.get(product_key(watch.contract))
         if product is not None:
             trader.traded(saved.product or stop.instrument_id)  # starts a roll that is due
-            if product.traded and watch in product.former:
+            stays = watch.named and not (saved.product or watch.carry)
+            if product.traded and watch in product.former and not stays:
                 stop.price = round(saved.price + product.gap_since(stop.instrument_id), 4)
                 stop.instrument_id = product.main.contract.instrument_id
         needed = self._trimmer.needed_lots(side_of(stop))

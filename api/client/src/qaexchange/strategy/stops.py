@@ -56,7 +56,8 @@ class Stops:
         volume = min(stop.volume - stop.filled_volume, watch.contract.market_volume_max or watch.contract.volume_max)
         if stop.offset != "OPEN":
             move = trader.rolling.awaited(watch, direction)
-            if move and (not watch.position or stop in trader.delayed_rolls.due_stops(move.old)):
+            guards = trader.delayed_rolls.due_guards(move.old) if move else []
+            if move and (not watch.position or any(guard.stop is stop for guard in guards)):
                 if not move.old.carry:
                     self._skip_opening(watch, stop)
                     return
@@ -66,7 +67,8 @@ class Stops:
                 self.end(stop, "Cancelled", "no_position")
                 trader.strategy.on_order(stop)
                 return
-            self._free_lots(stop, volume)
+            for month in dict.fromkeys((stop.instrument_id, name)):
+                self._free_lots(stop, month, volume)
             if not (parts := trader.closing(name, direction, volume)):
                 return
             offset, volume = parts[0]
@@ -78,19 +80,20 @@ class Stops:
         if watch.order is not None:
             return
         lots = min(stop.volume - stop.filled_volume, abs(watch.carry))
-        self._free_lots(stop, lots)
+        self._free_lots(stop, stop.instrument_id, lots)
         watch.target, watch.carry = None, watch.carry + (lots if stop.direction == "BUY" else -lots)
         stop.filled_volume += lots
         self.end(stop, *(("Filled", "") if stop.filled_volume == stop.volume else ("Cancelled", "no_position")))
         self._trader.strategy.on_order(stop)
 
-    def _free_lots(self, stop: Any, volume: int) -> None:
+    def _free_lots(self, stop: Any, month: str, volume: int) -> None:
         """Cancel the resting orders that reserve the lots which a stop needs, such as a take profit."""
         trader = self._trader
-        for order in trader.orders(stop.instrument_id):
+        rolling = trader.watches[month].order if month != stop.instrument_id else None  # it ends before a cancel
+        for order in trader.orders(month):
             closes = order.direction == stop.direction and order.offset != "OPEN" and order.status != "Waiting"
-            free = sum(lots for _, lots in trader.closing(stop.instrument_id, stop.direction, volume))
-            if closes and free < volume and order not in self.sent:
+            free = sum(lots for _, lots in trader.closing(month, stop.direction, volume))
+            if closes and free < volume and order not in self.sent and order is not rolling:
                 trader.cancel(order)
 
     def update(self, change: Change) -> Order | None:

@@ -236,9 +236,8 @@ class Trader:
             if reached and self.host.quote(watch, trigger.sign > 0) is not None:
                 trigger.fire(trigger.stop)
         if watch.carry:
-            for guard in self.delayed_rolls.guards(watch):
-                if has_reached(tick, guard) and self.host.quote(watch, guard.sign > 0) is not None:
-                    guard.fire(guard.stop)
+            for guard in self.delayed_rolls.due_guards(watch):
+                guard.fire(guard.stop)
 
     def triggers(self, watch: Watch) -> Collection[Trigger]:
         """Return the triggers that a contract's prices can fire, including those of a delayed roll."""
@@ -470,7 +469,8 @@ class Trader:
             return watch.position + watch.carry  # lots that are about to roll count in the new month
         held, carried = watch.position, watch.carry
         for old in self._codes[name].former:
-            held, carried = held + old.position, carried + old.carry
+            held += -old.carry if old.named else old.position  # a named month's other lots stay there
+            carried += old.carry
         return held + overlap(carried, watch.carry) if carried else held
 
     def orders(self, name: str | None) -> list[Order]:

@@ -108,9 +108,12 @@ class Orders:
         contract = self._leg.watch.contract
         side = DIRECTIONS[sent.direction]
         may_shrink = sent.remainder is not None
+        rolling = self._trader.rolling
         for offset, lots in parts:
             if may_shrink:
                 lots = min(lots, contract.market_volume_max or contract.volume_max)
+                if offset == "CLOSE" and (move := rolling.awaited(self._leg.watch, side)):
+                    lots = rolling.closable(move.old, side, lots) or lots  # the others wait for the roll
             part = self._trader.submit(contract.instrument_id, side, offset, lots, price, {}, may_shrink=may_shrink)
             sent.parts.append(part)
             self._owners[part] = sent
@@ -182,6 +185,8 @@ class Orders:
         for sent in list(self.unfinished):
             assert sent.remainder is not None
             side = DIRECTIONS[sent.direction]
+            if month is not watch and sent.remainder.closing <= 0:  # the old month has only lots to close
+                continue
             if sent.remainder.is_empty:
                 self.unfinished.remove(sent)
                 del self.active[f"{GATEWAY}.{sent.number}"]

@@ -127,10 +127,13 @@ def _split(trigger: Trigger, leg: Leg) -> tuple[int, int]:
 
 def _due_lots(leg: Leg, sign: int) -> int:
     """Return the lots that the template's new stops in one direction have yet to close at the current tick."""
+    move = leg.trader.rolling.moves.get(leg.watch)
+    guards = leg.trader.delayed_rolls.due_guards(move.old) if move else []
     lots = 0
     for trigger in leg.watch.triggers.values():
         is_new = not isinstance(trigger.stop, Order)
-        if is_new and trigger.sign == sign and has_reached(leg.watch.tick, trigger):
+        is_due = has_reached(leg.watch.tick, trigger) or any(guard.stop is trigger.stop for guard in guards)
+        if is_new and trigger.sign == sign and is_due:
             closing, _ = _split(trigger, leg)
             lots += closing
     return lots
