@@ -20,6 +20,7 @@ import trio
 from api.cancellation import while_connected
 from api.context import ApiContext
 from api.errors import BAD_REQUEST, PERMISSION_DENIED, SERVICE_UNAVAILABLE, ApiError, Malformed
+from api.field_problems import problem_details
 from api.identity.principal import Principal
 from api.limits import request_cost
 from api.ports import Form, OwnQueryLimit, QueryOutput, QueryRefused, Refusal, Requester, Scope
@@ -122,7 +123,7 @@ def error_of(context: ApiContext, refused: QueryRefused, *, fixed: bool) -> ApiE
             is_routine=isinstance(refused, OwnQueryLimit),
         )
     zh = "查询超时，请缩小范围，或调高 [history] query_seconds" if refused.kind == "too_long" else ""
-    return ApiError(_CODES[refused.kind], str(refused), zh=zh)
+    return ApiError(_CODES[refused.kind], str(refused), zh=zh, details=problem_details(str(refused)))
 
 
 def _over_limit(context: ApiContext, refused: QueryRefused) -> ApiError:

@@ -13,6 +13,7 @@ import { account, start, prefetchBook, marketReady, me, ready, loadError } from 
 import { startVisiting } from './core/visitor'
 import { t } from './core/words'
 import { ownContests } from './parts/ContestBar'
+import { OfAccount } from './parts/OfAccount'
 import { NoAccount, Shell } from './parts/Shell'
 import './style.css'
 
@@ -72,8 +73,8 @@ function App() {
     <Shell key={user.value}>
       {waits ? (
         <p class="empty">{loadError.value || t('connecting')}</p>
-      ) : ACCOUNT_PAGES.includes(name) && !account.value ? (
-        <NoAccount />
+      ) : ACCOUNT_PAGES.includes(name) ? (
+        <OfAccount>{account.value ? <Page path={path.slice(1)} /> : <NoAccount />}</OfAccount>
       ) : (
         <Page path={path.slice(name.split('/').length)}>{visitor && Login && <Login path={[]} embedded />}</Page>
       )}

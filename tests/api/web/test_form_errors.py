@@ -9,10 +9,11 @@ from playwright.sync_api import expect
 
 from api.errors import Forbidden
 from api.schemas.encoding import encode
-from tests.api.web.conftest import COPPER, call
+from tests.api.web.conftest import COPPER, PASSWORD, call
 from tests.api.web.terminal import market as market
 from tests.api.web.test_acting_once import SCRIPT
 from tests.api.web.test_pages import ADMIN_PAGES, TRADER_PAGES
+from tests.api.web.test_trading import go
 
 pytestmark = pytest.mark.integration
 
@@ -60,7 +61,7 @@ def test_an_error_names_the_field_by_its_label(open_page, market, locale, roles,
     expect(form.locator("output")).to_have_text(roles)
 
     page = open_page("conditional", trader, locale=locale)
-    for name, value in {"instrument_id": COPPER, "volume": "1.5", "trigger_price": "60000"}.items():
+    for name, value in {"instrument_id": COPPER, "volume": "1.5", "trigger_price": "69000"}.items():
         page.locator(f"input[name={name}]").fill(value)
     page.keyboard.press("Enter")
     expect(page.locator("form output")).to_have_text(lots)
@@ -107,3 +108,39 @@ def test_a_deposit_is_in_whole_fen(open_page, market):
         form.get_by_role("button").click()
         expect(form.get_by_label("Amount")).to_be_empty()
     assert call(trader, "GET", f"/api/account/{account}")["balance"] == 1_000.14
+
+
+def test_the_consoles_errors_show_no_internal_names(open_page, market):
+    page = open_page("admin/risk", market.admin())
+    page.locator("input[name=high_percent]").fill("5")
+    page.keyboard.press("Enter")
+    expect(page.locator("form output.wrong")).to_contain_text(": high must be between")
+
+    go(page, "admin/users")
+    form = page.locator("form", has=page.locator("input[name=init_cash]"))
+    for name, value in {"username": "newcomer", "password": PASSWORD, "init_cash": "1.005"}.items():
+        form.locator(f"input[name={name}]").fill(value)
+    page.keyboard.press("Enter")
+    expect(form.locator("output")).to_contain_text("a deposit has at most two decimals, not 1.005")
+    form.locator("input[name=init_cash]").fill("-5")
+    page.keyboard.press("Enter")
+    expect(form.locator("output")).to_contain_text("must be positive")
+    expect(form.locator("output")).not_to_contain_text("init_cash")
+
+
+def test_a_traders_forms_reject_odd_input_and_report_failed_reads(open_page, market):
+    page = open_page(f"trade/{COPPER}", market.trader()[1])
+    page.locator("#price").fill("0")
+    page.get_by_role("button", name="Take", exact=True).click()
+    expect(page.locator("#price")).to_be_empty()
+
+    refusal = encode({"success": False, "data": None, "error": Forbidden("refused for this test").body})
+    refused = re.compile(r"/(banks|second-factor)$")
+    page.route(refused, lambda route: route.fulfill(status=403, body=refusal, content_type="application/json"))
+    for path, heading in (("account", "Funds"), ("me", "Settings")):
+        go(page, path)
+        expect(page.locator("h1")).to_contain_text(heading)
+        expect(page.locator("main").get_by_role("alert")).to_have_text("refused for this test")
+    page.locator("input[name=lots]").fill("-1.5")
+    page.keyboard.press("Enter")
+    expect(page.locator("form output.wrong")).to_contain_text("must be a whole number from 0 up, not -1.5")

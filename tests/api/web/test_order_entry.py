@@ -212,7 +212,7 @@ def test_reverse_opens_nothing_unless_the_close_fills(session: Session) -> None:
     session.choose("Take")
     expect(page.locator("button.sell b")).to_have_text("70000")
     page.get_by_role("button", name="Reverse").click()
-    expect(page.locator("#result")).to_have_text(f"{COPPER}: closed 2 of 2 lots, opened 2 of 2 short")
+    expect(page.locator("#result")).to_have_text(f"Cancelled 1 order {COPPER}: closed 2 of 2 lots, opened 2 of 2 short")
     assert session.sides()[3:] == [("SELL", "CLOSETODAY", 2), ("SELL", "OPEN", 2)]
     assert session.orders("alive=true") == []
 

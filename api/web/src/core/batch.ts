@@ -3,10 +3,9 @@ import type { BatchResult, DryRun, OrderTable } from './api'
 import './batchWords'
 import { money } from './format'
 import { instrumentOf } from './instruments'
-import { withKey } from './idempotency'
+import { isUnanswered, withKey } from './idempotency'
 import { ApiError, UnknownOutcome, call, unansweredKeys } from './session'
-import { dryRun } from './ticket'
-import { orderStatus, type Terms } from './trading'
+import { dryRun, listedOrder, orderStatus, type Terms } from './trading'
 import { t } from './words'
 
 const BATCH = '/api/order/batch'
@@ -26,7 +25,7 @@ type Outcome = Pick<Row, 'state' | 'note'> & Partial<Row>
 export const isToSend = ({ state }: Row): boolean => state !== 'rejected' && state !== 'sent'
 
 const sum = (rows: Row[], of: (row: Row) => number) => rows.reduce((total, row) => total + of(row), 0)
-export const marginOf = (rows: Row[]): number => sum(rows, (row) => row.margin)
+const marginOf = (rows: Row[]): number => sum(rows, (row) => row.margin)
 
 /** Return the rows that this tab has sent for an account, or may have sent. */
 export const sentRows = (account_id: string): Row[] => JSON.parse(sessionStorage.getItem(`batch ${account_id}`) ?? '[]')
@@ -77,6 +76,31 @@ async function check(account_id: string, order: Terms, earlier: Row[]): Promise<
   }
 }
 
+const sentNote = (order_id: string) => `${t('sent')}: ${order_id}`
+
+/** Return a row as sent if the user's orders list it, although its response was lost. */
+function current(row: Row): Row {
+  const order = listedOrder(row.key)
+  return order ? { ...row, state: 'sent', note: sentNote(order.order_id) } : row
+}
+
+/** Describe a row, with the status that its order has now. */
+export function statusOf(row: Row): string {
+  const order = row.key && listedOrder(row.key)
+  return order ? `${sentNote(order.order_id)} ${orderStatus(order, order)}` : row.note
+}
+
+const requestOf = (account_id: string, rows: Row[]) => ({ account_id, orders: rows.map((row) => row.terms) })
+
+/** Say what "Send all" would send, and what has been sent before. */
+export function summaryOf(account_id: string, rows: Row[]): string {
+  const toSend = rows.filter(isToSend)
+  const leftOut = rows.length - toSend.length
+  const mayBeSent = toSend.some((row) => row.state === 'unknown') || isUnanswered(BATCH, requestOf(account_id, toSend))
+  const notes = [leftOut && t('rowsLeftOut', leftOut), mayBeSent && t('rowsMayBeSent')].filter(Boolean)
+  return `${t('rows', toSend.length)}, ${t('margin')} ${money(marginOf(toSend))}. ${notes.join(' ') || t('notSentYet')}`
+}
+
 /** Preview a table's orders in their order. An order that has been sent keeps its key and its result. */
 export async function previewRows(account_id: string, orders: OrderTable['orders']): Promise<Row[]> {
   const sent = sentRows(account_id)
@@ -85,21 +109,21 @@ export async function previewRows(account_id: string, orders: OrderTable['orders
     const pricing = price === null ? { price_type: 'MARKET' } : { price }
     const terms = { instrument_id, direction, offset, volume, ...pricing } as Terms
     const at = sent.findIndex((row) => JSON.stringify(row.terms) === JSON.stringify(terms))
-    const outcome = at >= 0 ? sent.splice(at, 1)[0]! : await check(account_id, terms, rows.filter(isToSend))
+    const outcome = at >= 0 ? current(sent.splice(at, 1)[0]!) : await check(account_id, terms, rows.filter(isToSend))
     rows.push({ key: '', margin: 0, fee: 0, ...outcome, line, terms })
   }
   return rows
 }
 
 function outcomeOf(row: Row, { data, error }: BatchResult['results'][number]): Outcome {
-  if (data) return { state: 'sent', note: `${t('sent')}: ${data.order_id} ${orderStatus(row.terms, data)}` }
+  if (data) return { state: 'sent', note: sentNote(data.order_id) }
   return error!.outcome === 'unknown' ? row : { state: 'rejected', note: new ApiError(error!).message }
 }
 
 /** Send the rows that the preview allowed, and pass all rows to `show` whenever they change. */
 export function sendRows(account_id: string, rows: Row[], show: (rows: Row[]) => void): Promise<string> {
   const toSend = rows.filter(isToSend)
-  return withKey(BATCH, { account_id, orders: toSend.map((row) => row.terms) }, (key) => {
+  return withKey(BATCH, requestOf(account_id, toSend), (key) => {
     const keyed = rows.map((row) =>
       isToSend(row) && row.state !== 'unknown' ? { ...row, key: `${key}-${toSend.indexOf(row)}` } : row,
     )

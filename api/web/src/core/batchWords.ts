@@ -18,6 +18,10 @@ const TEXTS = {
   dependsOnRows: ['可能被拒绝，取决于第 {0} 行', 'May be rejected, depending on row {0}'],
   rowUnanswered: ['尚无响应，再次发送不会重复下单', 'No response yet. Sending again places it only once'],
   rowsLeftOut: ['{0} 行已发送或会被拒绝，本次不发送。', 'Left out as sent or rejected: {0:row}.'],
+  rowsMayBeSent: [
+    '此前的发送未收到响应，委托可能已经生效。',
+    'An earlier attempt got no response, so its orders may have been placed.',
+  ],
   confirmLargeRows: [
     '以下各行超过 {0} 手：第 {1} 行。确认发送？',
     'These rows have more than {0:lot}: {1}. Send them?',

@@ -1,20 +1,20 @@
 /** The selected account's pending conditional orders, including stop losses and take profits, and requests that change them. */
-import { computed, effect, signal } from '@preact/signals'
+import { effect, signal } from '@preact/signals'
 import type { Conditional, Instrument, Order, Position } from './api'
 import { price } from './format'
 import { fetchInstrument } from './instruments'
 import { callOnce } from './idempotency'
 import { call } from './session'
 import { connection, listen } from './socket'
-import { account, heldPositions, orders, priceIn } from './state'
+import { accountId, heldPositions, orders, priceIn } from './state'
 import { roundToTick, type Side } from './trading'
+import { confirmTriggers } from './triggers'
 import { t } from './words'
 
 const RETRY_MS = 1_000
 
 export const pendingConditionals = signal<Conditional[]>([]) // newest first
 
-const accountId = computed(() => account.value?.account_id)
 let missed: Conditional[] | undefined // changes that arrived while the list was loading
 
 function apply(one: Conditional): void {
@@ -139,6 +139,7 @@ export function checkNotReached({ last_price, price_tick }: Instrument, conditio
 export async function moveTrigger(one: Conditional, trigger_price: number): Promise<string> {
   const instrument = await fetchInstrument(one.instrument_id)
   if (!one.bracket_id) checkNotReached(instrument, one.trigger_condition, trigger_price) // the exchange checks a bracket
+  confirmTriggers(instrument, [trigger_price])
   const tick = instrument.price_tick
   const limit_price =
     one.limit_price === null ? undefined : roundToTick(one.limit_price + trigger_price - one.trigger_price!, tick)

@@ -19,6 +19,12 @@ export function price(value: number | null | undefined, tick = 0.01): string {
   return value === null || value === undefined || Number.isNaN(value) ? '–' : value.toFixed(decimals(tick))
 }
 
+/** Format a price that may lie between two ticks, such as an average, with up to two more decimals. */
+export function exactPrice(value: number | null | undefined, tick = 0.01): string {
+  const finer = Number(value?.toFixed(decimals(tick) + 2))
+  return decimals(finer) > decimals(tick) ? String(finer) : price(value, tick)
+}
+
 export function money(value: number | null | undefined): string {
   return value === null || value === undefined
     ? '–'

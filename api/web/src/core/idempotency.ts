@@ -38,6 +38,10 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
 
 const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
 
+/** Return true if this browser has sent a request, and lacks its response. */
+export const isUnanswered = (path: string, body: object): boolean =>
+  storedAttempts().some(({ checksum }) => checksum === requestChecksum(path, body))
+
 /**
  * Forget the unanswered attempts that may have booked the payment at `log_index`, so that the next one gets a new key.
  * An attempt that was sent after that payment keeps its key, because it may still be executed.

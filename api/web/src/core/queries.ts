@@ -49,7 +49,7 @@ export function useQuery<T>(path: string | undefined, every_ms = 0): QueryState<
       read<T>(
         path,
         (data) => setState({ path, data, error: '' }),
-        (error) => setState((before) => ({ ...before, error })),
+        (error) => setState((before) => ({ ...(before.path === path && before), path, error })),
       )
   }, [path])
   useEffect(() => {
@@ -64,7 +64,8 @@ export function useQuery<T>(path: string | undefined, every_ms = 0): QueryState<
       clearInterval(timer)
     }
   }, [refetch, every_ms])
-  return { data: found.path === path ? found.data : undefined, error: found.error, refetch }
+  const { data, error = '' } = found.path === path ? found : {}
+  return { data, error, refetch }
 }
 
 /** Run a callback once after a burst of changes, but not on mount. */
@@ -148,7 +149,7 @@ export function usePages<T>(path: string | undefined, key: string): Pages<T> {
         if (rows.length < wanted.current && nextPage(last)) load(nextPage(last), rows)
         else setState({ path, rows, last, error: '' })
       },
-      (error) => setState((old) => ({ ...old, error })),
+      (error) => setState((old) => ({ ...(old.path === path && old), path, error })),
     )
   }
   useEffect(() => {
@@ -156,7 +157,7 @@ export function usePages<T>(path: string | undefined, key: string): Pages<T> {
     load()
     return stop
   }, [path])
-  const { rows, last } = found.path === path ? found : {}
+  const { rows, last, error = '' } = found.path === path ? found : {}
   const more = () => {
     wanted.current = rows!.length + PAGE_SIZE
     load(nextPage(last!), rows)
@@ -164,7 +165,7 @@ export function usePages<T>(path: string | undefined, key: string): Pages<T> {
   return {
     rows,
     total: last?.total ?? 0,
-    error: found.error,
+    error,
     warning: last?.warning,
     more: last && nextPage(last) ? more : undefined,
     refetch: () => load(),

@@ -37,6 +37,7 @@ export const unansweredKeys = new Set<string>() // of writes with an unknown out
 export class ApiError extends Error {
   constructor(readonly body: ErrorBody) {
     super(language.value === 'en' ? body.message : inChinese(body))
+    if (body.message.includes('requires the permission')) this.message = t('roleForbids')
     if (this.field) this.message = this.about(t(this.field as Word))
   }
 
@@ -193,6 +194,12 @@ function keysOf(body: {
 
 type Answer = { success: true; data: unknown } | { success: false; error: ErrorBody }
 
+/** Keep a decimal as text if a JavaScript number would round it. This is a reviver for `JSON.parse`. */
+function keepDigits(_key: string, value: unknown, { source = '' }: { source?: string } = {}): unknown {
+  const isLongDecimal = typeof value === 'number' && /^-?\d{12,}\.\d+$/.test(source)
+  return isLongDecimal && source.replace(/\.?0*$/, '') !== String(value) ? source : value
+}
+
 /** Send the request once. Return undefined if there is no response. */
 async function attempt(
   target: Target,
@@ -220,7 +227,8 @@ async function attempt(
     })
     term.value = Number(response.headers.get('X-Term') ?? term.value)
     noteIdentity(response.headers.get('X-Exchange-Identity'))
-    const answer = (await response.json()) as Answer
+    const isQuery = path.startsWith('/api/data/query')
+    const answer = (isQuery ? JSON.parse(await response.text(), keepDigits) : await response.json()) as Answer
     return answer.success || answer.error.outcome ? answer : undefined // a proxy's own error can be JSON too
   } catch {
     return undefined
@@ -237,7 +245,7 @@ export async function download(path: string, name: string, query?: object): Prom
   const response = await fetch(
     leader.value + path,
     query ? { method: 'POST', headers, body: JSON.stringify(query) } : { headers },
-  )
+  ).catch(() => Promise.reject(new NoResponse(t('unreachableRetry'))))
   if (!response.ok) throw new ApiError(((await response.json()) as { error: ErrorBody }).error)
   save(await response.blob(), name)
   return JSON.parse(response.headers.get('X-Notes') ?? '[]') as string[]

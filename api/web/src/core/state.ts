@@ -2,7 +2,7 @@
 import { batch, computed, effect, signal, untracked, type ReadonlySignal, type Signal } from '@preact/signals'
 import type { Account, Announcement, Instrument, Message, Order, Position, Tick, Trade, User } from './api'
 import { watchBook } from './books'
-import { price } from './format'
+import { exactPrice } from './format'
 import { fetchInstruments, instrumentOf, instruments, setListed } from './instruments'
 import { fetchLiveOrders } from './liveOrders'
 import { preference, privateSignal, readPreference } from './storage'
@@ -24,6 +24,7 @@ const selectedId = preference('account', '')
 export const account = computed(
   () => accounts.value.find((one) => one.account_id === selectedId.value) ?? accounts.value[0],
 )
+export const accountId = computed(() => account.value?.account_id)
 export const orders = privateSignal<ReadonlyMap<string, Order>>(new Map())
 export const trades = privateSignal<Trade[]>([]) // newest first
 export const positions = privateSignal<ReadonlyMap<string, Position>>(new Map())
@@ -40,6 +41,13 @@ export const hasPermission = (...permissions: string[]): boolean =>
 
 /** Return the path of the contests, if the user may list them. A denied request would be audited. */
 export const contestsPath = () => (hasPermission('ViewOwnAccount', 'ViewUsers') ? '/api/contests' : undefined)
+
+/** Return a private signal that also goes back to its initial value when another account is selected. */
+export function accountSignal<T>(initial: T): Signal<T> {
+  const state = privateSignal(initial)
+  accountId.subscribe(() => (state.value = initial))
+  return state
+}
 
 export function selectAccount(account_id: string): void {
   selectedId.value = account_id
@@ -110,9 +118,9 @@ export function prefetchBook(instrument = readPreference('instrument')): void {
 export const lastPrice = (instrument: string): number =>
   tick(instrument).value?.last_price ?? instruments.value.get(instrument)?.last_price ?? 0
 
-/** Format a price with the decimals of its instrument. */
+/** Format a price with the decimals of its instrument. An average may get two more. */
 export const priceIn = (instrument: string, value: number | null | undefined): string =>
-  price(value, instrumentOf(instrument)?.price_tick)
+  exactPrice(value, instrumentOf(instrument)?.price_tick)
 
 /** Return a position's unrealized P&L (from the entry price) and mark-to-market P&L (from the last settlement). */
 export function profit(position: Position): { float: number; day: number } {
@@ -168,6 +176,19 @@ async function loadMarket(profile: Promise<User>): Promise<void> {
   })
 }
 
+const fetchAnnouncements = () =>
+  call<{ announcements: Announcement[] }>('GET', '/api/announcements?only_active=true&page_size=20')
+
+/** Drop the announcements that have expired. No message reports that, and only the exchange's clock decides it. */
+async function dropExpiredAnnouncements(): Promise<void> {
+  const now_ns = (Date.now() - clockSkewMs.value) * 1e6
+  const due = announcements.value.filter(({ expires_at_ns }) => expires_at_ns && expires_at_ns <= now_ns)
+  if (!due.length) return
+  const active = (await fetchAnnouncements()).announcements.map((one) => one.announcement_id)
+  const expired = due.filter((one) => !active.includes(one.announcement_id))
+  if (expired.length) announcements.value = announcements.value.filter((one) => !expired.includes(one))
+}
+
 async function load(withMarket: boolean): Promise<void> {
   backlog ??= []
   const id = user.value
@@ -191,7 +212,7 @@ async function load(withMarket: boolean): Promise<void> {
     mayList('Orders') ? (own('order/user', `?page_size=${PAGE}`) as Promise<{ orders: Order[] }>) : { orders: [] },
     mayList('Orders') ? fetchLiveOrders(id) : [],
     mayList('Trades') ? (own('trades/user', `?page_size=${PAGE}`) as Promise<{ trades: Trade[] }>) : { trades: [] },
-    call<{ announcements: Announcement[] }>('GET', '/api/announcements?only_active=true&page_size=20'),
+    fetchAnnouncements(),
     market,
   ])
   const buffered = backlog
@@ -310,6 +331,7 @@ function apply(message: Message): void {
 }
 
 const STALE_MS = 60_000
+const EXPIRY_MS = 3_000
 const RETRY_MS = 1_000
 
 /** Follow the prices of the selected account's positions, so that `funds` is current on every page. */
@@ -329,6 +351,9 @@ export function start(): void {
   setInterval(() => {
     if (token.value && !document.hidden) refresh().catch(() => {})
   }, STALE_MS)
+  setInterval(() => {
+    if (!document.hidden) dropExpiredAnnouncements().catch(() => {})
+  }, EXPIRY_MS)
   effect(() => {
     // A new connection resumes the account's events, but not busts or announcements.
     if (connection.value === 'lost' || connection.value === 'elsewhere') mayHaveMissed = true

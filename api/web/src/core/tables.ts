@@ -15,7 +15,7 @@ const escapeFormulas = (text: string): string =>
 /** Format a CSV cell. */
 function cell(value: string | number | null | undefined): string {
   if (typeof value !== 'string') return String(value ?? '')
-  const keepsDigits = /^(0\d+|\d{12,})$/.test(value) // a spreadsheet would drop or round some
+  const keepsDigits = /^(0\d+|-?\d{12,}(\.\d+)?)$/.test(value) // a spreadsheet would drop or round some
   const text = keepsDigits ? `="${value}"` : escapeFormulas(value)
   return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
 }
@@ -51,8 +51,8 @@ export const normalize = (text: string): string => text.normalize('NFKC').replac
 export const searchText = (text: string): string => normalize(text).toLowerCase()
 
 /** Throw an Error unless a deposit is in whole fen. A withdrawal may need four decimals to empty an account. */
-export function checkDeposit(amount: number): void {
-  if (Number(amount.toFixed(2)) !== amount) throw new Error(t('depositInFen', amount))
+export function checkDeposit(amount: number, label = t('amount')): void {
+  if (Number(amount.toFixed(2)) !== amount) throw new Error(t('depositInFen', label, amount))
 }
 
 /** Parse 70,000.5, 70.000,5, 70000,5 or 7万. Return undefined if the text is not a number. */

@@ -111,6 +111,7 @@ export const TEXTS = {
     '您在 {0} 提交的请求未收到响应，可能已经执行，请先核对。确定将本次作为新的请求提交？',
     'Your request of {0} had no response, and may have been executed. Check that first. Send this as a new request?',
   ],
+  roleForbids: ['您的角色不能执行此操作。', 'Your roles do not allow this.'],
   declined: ['已取消，未发送。', 'Cancelled. Nothing was sent.'],
   unknownOrderOutcome: [
     '未收到响应，结果未知。请先在委托列表中核对，再决定是否重试。',
@@ -264,6 +265,7 @@ export const TEXTS = {
   when: ['最新价', 'When the last price is'],
   emptyMarket: ['留空为市价', 'Empty: market order'],
   place: ['提交', 'Place'],
+  notACount: ['{0}：须为 0 或正整数，不能是 {1}', '{0}: must be a whole number from 0 up, not {1}'],
   invalidLots: ['手数须为正整数', 'Lots must be a positive whole number'],
   offTick: ['价格 {0} 须为最小变动价位 {1} 的整数倍', 'Price {0} must be a multiple of the tick size ({1})'],
   ioc_remainder: ['剩余即撤', 'IOC remainder cancelled'],
@@ -338,6 +340,14 @@ export const TEXTS = {
   ],
   restNotSent: ['其余委托未发送', 'The remaining lots were not sent'],
   invalidTicks: ['跳数须为正整数', 'Ticks must be a positive whole number'],
+  tooManyTicks: [
+    '{0}：{1} 跳会使价格不大于 0。请填跳数，而不是价格。',
+    '{0}: {1} ticks give a price of 0 or less. Enter a number of ticks, not a price.',
+  ],
+  distantTrigger: [
+    '触发价 {0} 远离最新价 {1}，今日很可能不会触发。仍要设置吗？',
+    'The trigger price {0} is far from the last price {1}, and is unlikely to be reached today. Set it anyway?',
+  ],
   stop_loss_ticks: ['止损（跳）', 'Stop loss (ticks)'],
   take_profit_ticks: ['止盈（跳）', 'Take profit (ticks)'],
   STOP_LOSS: ['止损', 'Stop loss'],
@@ -433,7 +443,7 @@ export const TEXTS = {
   bank_out: ['期货转银行', 'To bank'],
   transferDirection: ['方向', 'Direction'],
   amountNotPositive: ['金额须大于 0', 'Amount must be greater than 0'],
-  depositInFen: ['金额：入金最多两位小数，不能是 {0}', 'Amount: a deposit has at most two decimals, not {0}'],
+  depositInFen: ['{0}：入金最多两位小数，不能是 {1}', '{0}: a deposit has at most two decimals, not {1}'],
   amount: ['金额', 'Amount'],
   journal: ['资金流水', 'Transactions'],
   kind: ['类型', 'Type'],
@@ -685,6 +695,7 @@ export const TEXTS = {
   // Administration
   accepted: ['已接受', 'Accepted'],
   waiting: ['等待中', 'Waiting'],
+  deleted: ['已删除', 'deleted'],
   frozen: ['已冻结', 'frozen'],
   history: ['历史', 'History'],
   system: ['系统', 'System'],

@@ -2,14 +2,14 @@
 import type { DryRun, Instrument } from './api'
 import { pause } from './failover'
 import { percent } from './format'
-import { showResult, showWorking } from './results'
-import { call } from './session'
+import { startAction } from './results'
 import { connection } from './socket'
 import { account, heldPositions, lastPrice, tick } from './state'
 import { privateSignal, preference } from './storage'
 import {
   closingParts,
   describeOrder,
+  dryRun,
   freeLots,
   roundToTick,
   submit,
@@ -17,6 +17,7 @@ import {
   type Offset,
   type Terms,
 } from './trading'
+import { triggerQuestion } from './triggers'
 import { orderSide, t } from './words'
 
 export const OFFSETS = ['AUTO', 'OPEN', 'CLOSE', 'CLOSETODAY'] as const
@@ -38,7 +39,11 @@ export const kind = privateSignal<keyof typeof KINDS>('limit')
 export const priceMode = preference<PriceMode>('price-mode', 'opposite')
 export const fixedPrice = privateSignal<number | undefined>(undefined) // overrides the price mode; NaN while the field is invalid
 export const volume = privateSignal(1)
-export const bracketTicks = { stop_loss: privateSignal(0), take_profit: privateSignal(0) } // distance from the order's price; 0: none
+// The exits' distances from the order's price.
+export const bracketTicks = {
+  stop_loss: privateSignal<number | undefined>(undefined),
+  take_profit: privateSignal<number | undefined>(undefined),
+}
 export const picked = privateSignal(false) // a price was picked from the order book
 export const throughTicks = preference('through-ticks', 1)
 export const confirmAbove = preference('ask-above', 20) // larger orders need confirmation
@@ -55,7 +60,7 @@ export function switchTicket(instrument_id: string): void {
   if (instrument_id !== ticketInstrument) volume.value = 1
   ticketInstrument = instrument_id
   fixedPrice.value = undefined
-  bracketTicks.stop_loss.value = bracketTicks.take_profit.value = 0
+  bracketTicks.stop_loss.value = bracketTicks.take_profit.value = undefined
 }
 
 export function stepPrice({ instrument_id, price_tick }: Instrument, ticks: number): void {
@@ -94,17 +99,16 @@ function bracket(
   direction: Direction,
   price: number | undefined,
 ): Pick<Terms, 'stop_loss' | 'take_profit'> {
-  const at = (ticks: number, way: number) => {
+  const at = (name: keyof typeof bracketTicks, way: number) => {
+    const ticks = bracketTicks[name].value ?? 0
     if (!Number.isInteger(ticks) || ticks < 0) throw new Error(t('invalidTicks'))
-    const step = instrument.price_tick
-    return ticks
-      ? roundToTick(
-          (price ?? bookPrice(instrument, direction, 'opposite')) + (direction === 'BUY' ? way : -way) * ticks * step,
-          step,
-        )
-      : undefined
+    if (!ticks) return undefined
+    const entry = price ?? bookPrice(instrument, direction, 'opposite')
+    const distance = (direction === 'BUY' ? way : -way) * ticks * instrument.price_tick
+    if (entry + distance <= 0) throw new Error(t('tooManyTicks', t(`${name}_ticks`), ticks))
+    return roundToTick(entry + distance, instrument.price_tick)
   }
-  return { stop_loss: at(bracketTicks.stop_loss.value, -1), take_profit: at(bracketTicks.take_profit.value, 1) }
+  return { stop_loss: at('stop_loss', -1), take_profit: at('take_profit', 1) }
 }
 
 const positionIn = (instrument: Instrument) =>
@@ -155,11 +159,6 @@ export function plan(instrument: Instrument, direction: Direction, mode = offset
   }))
 }
 
-/** Check an order without placing it. Throws ApiError if the exchange would reject it. */
-export function dryRun(account_id: string, { stop_loss: _, take_profit: __, ...order }: Terms): Promise<DryRun> {
-  return call<DryRun>('POST', '/api/order/submit?dry_run=true', { account_id, ...order })
-}
-
 /** Explain a dry run's warning in the user's language, or return an empty string if it has none. */
 export function warningOf({ warning, risk_level }: DryRun): string {
   if (!warning) return ''
@@ -190,14 +189,16 @@ export async function send(
   if (sending.has(press)) return
   sending.add(press)
   const [ids, lines]: [string[], string[]] = [[], []]
+  const show = startAction()
   try {
     const orders = plan(instrument, direction, mode, at)
     const { account_id } = account.value!
     const largeOrder = volume.value > confirmAbove.value ? t('confirmLots', volume.value) : ''
-    showWorking()
+    const { stop_loss, take_profit } = orders.at(-1)!
+    const distantExit = triggerQuestion(instrument, [stop_loss, take_profit])
     for (const [index, order] of orders.entries()) {
       const warning = await riskWarning(account_id, order) // only now, because an earlier part may free margin
-      const question = [warning, index ? '' : largeOrder].filter(Boolean).join('\n\n')
+      const question = [warning, ...(index ? [] : [distantExit, largeOrder])].filter(Boolean).join('\n\n')
       if (question && !confirm(`${instrument.instrument_id} ${orderSide(order)}\n${question}`)) {
         lines.push(index ? t('restNotSent') : '')
         break
@@ -207,9 +208,9 @@ export async function send(
       lines.push(describeOrder(order, result))
       if (result.cancel_reason && index < orders.length - 1) throw new Error(t('restNotSent'))
     }
-    showResult(lines.join('\n'), false, ids.length === orders.length ? ids : undefined)
+    show(lines.join('\n'), false, ids.length === orders.length ? ids : undefined)
   } catch (error) {
-    showResult([...lines, (error as Error).message].join('\n'), true)
+    show([...lines, (error as Error).message].join('\n'), true)
   } finally {
     sending.delete(press)
   }

@@ -1,7 +1,8 @@
 /** Order requests. New orders carry an idempotency key, so a retry never duplicates them. */
-import type { Conditional, Order, OrderResult, Position } from './api'
+import type { Conditional, DryRun, Order, OrderResult, Position } from './api'
 import { withKey } from './idempotency'
 import { ApiError, UnknownOutcome, call, newId } from './session'
+import { connection } from './socket'
 import { account, heldPositions, instruments, orders, priceIn, tick, workingOrders } from './state'
 import { orderSide, t, type Word } from './words'
 
@@ -33,7 +34,8 @@ export function orderStatus({ instrument_id, volume }: Pick<Order, 'instrument_i
 export const describeOrder = (order: Terms | Order, now: Progress): string =>
   `${orderSide(order)} ${order.instrument_id}: ${orderStatus(order, now)}`
 
-const listedOrder = (key: string) => [...orders.value.values()].find((order) => order.client_order_id === key)
+/** Return the user's order that has this idempotency key, if the page knows it. */
+export const listedOrder = (key: string) => [...orders.value.values()].find((order) => order.client_order_id === key)
 
 /** Place an order. If its response is lost, the WebSocket's report of the order counts as the response. */
 export async function submit(terms: Terms, account_id = account.value?.account_id): Promise<OrderResult | Order> {
@@ -48,6 +50,11 @@ export async function submit(terms: Terms, account_id = account.value?.account_i
     })
   const topic = [account_id, terms.instrument_id, terms.direction]
   return withKey(path, body, send, { topic, isListed: (key) => Boolean(listedOrder(key)) })
+}
+
+/** Check an order without placing it. Throws ApiError if the exchange would reject it. */
+export function dryRun(account_id: string, { stop_loss: _, take_profit: __, ...order }: Terms): Promise<DryRun> {
+  return call<DryRun>('POST', '/api/order/submit?dry_run=true', { account_id, ...order })
 }
 
 /** Send a change with an idempotency key, so that it survives a failover. A full quota of keys must not block it. */
@@ -121,6 +128,11 @@ export function closingParts(position: Position, side: Side, volume: number): { 
   ].filter((part) => part.volume > 0)
 }
 
+function marketOrderMax(instrument_id: string): number {
+  const terms = instruments.value.get(instrument_id)
+  return terms?.market_volume_max || terms?.volume_max || Infinity
+}
+
 /**
  * Trade at market, in as many orders as the instrument's size limit needs. Stops when one does not fill, and returns why.
  * If an order got no response, `lots` is a range such as "0–5".
@@ -130,8 +142,7 @@ async function tradeAtMarket(
   direction: Direction,
   parts: { offset: Offset; volume: number }[],
 ): Promise<{ lots: number | string; reason?: string }> {
-  const terms = instruments.value.get(instrument_id)
-  const most = terms?.market_volume_max || terms?.volume_max || Infinity
+  const most = marketOrderMax(instrument_id)
   let lots = 0
   let sent = 0 // by the latest order
   try {
@@ -150,41 +161,66 @@ async function tradeAtMarket(
   }
 }
 
-/** Cancel working closing orders, newest first, until `volume` lots are free. Return the position as it is then. */
-async function freeUp(position: Position, side: Side, volume: number): Promise<Position> {
+const ENDED_BY_CANCELLING = ['INSUFFICIENT_POSITION', 'TOO_MANY_ORDERS', 'SELF_TRADE'] // rejections that own orders cause
+
+const closingDirection = (side: Side): Direction => (side === 'long' ? 'SELL' : 'BUY')
+
+const closes = (order: Order, { instrument_id }: Position, side: Side): boolean =>
+  order.instrument_id === instrument_id && order.offset !== 'OPEN' && order.direction === closingDirection(side)
+
+/** Return why no lots could be closed now, even if the working orders were cancelled, or else an empty string. */
+async function obstacleToClosing({ account_id, instrument_id }: Position, side: Side, lots: number): Promise<string> {
+  const direction = closingDirection(side)
+  const volume = Math.min(lots, marketOrderMax(instrument_id))
+  try {
+    await dryRun(account_id, { instrument_id, direction, offset: 'CLOSE', volume, price_type: 'MARKET' })
+  } catch (error) {
+    if (!(error instanceof ApiError && ENDED_BY_CANCELLING.includes(error.body.name))) return (error as Error).message
+  }
+  const quotes = connection.value === 'live' && tick(instrument_id).value
+  return quotes && !(side === 'long' ? quotes.bid_price : quotes.ask_price) ? t('no_opposite') : ''
+}
+
+/**
+ * Cancel working closing orders, newest first, until `volume` lots are free, and add them to `cancelled`. Return the
+ * position as it is then. If the close cannot succeed, throw an Error, so that they keep their place in the queue.
+ */
+async function freeUp(position: Position, side: Side, volume: number, cancelled: Order[]): Promise<Position> {
   const { instrument_id, account_id } = position
   let missing = volume - freeLots(position, side)
   if (missing <= 0) return position
-  const quotes = tick(instrument_id).value
-  if (quotes && !(side === 'long' ? quotes.bid_price : quotes.ask_price))
-    throw new Error(`${t('closeResult', instrument_id, 0, volume)} (${t('no_opposite')})`) // keep their place in the queue
-  for (const order of workingOrders.value) {
-    if (
-      missing <= 0 ||
-      order.instrument_id !== instrument_id ||
-      order.offset === 'OPEN' ||
-      (order.direction === 'SELL') !== (side === 'long')
-    )
-      continue
+  const reserving = workingOrders.value.filter((order) => closes(order, position, side))
+  const obstacle = await obstacleToClosing(position, side, volume)
+  if (obstacle) throw new Error(obstacle)
+  for (const order of reserving) {
+    if (missing <= 0) break
     missing -= (await cancel(order)).volume_left
+    cancelled.push(order)
   }
   const { positions } = await call<{ positions: Position[] }>('GET', `/api/position/account/${account_id}`)
   return positions.find((one) => one.instrument_id === instrument_id) ?? position
 }
 
+const describeClose = ({ instrument_id }: Position, lots: number | string, volume: number, reason?: string) =>
+  t('closeResult', instrument_id, lots, volume) + (reason ? ` (${reason})` : '')
+
 /** Close lots at market and describe the result. Throws an Error with that description unless all of them were closed. */
 export async function closePosition(position: Position, side: Side, volume: number): Promise<string> {
-  const parts = closingParts(await freeUp(position, side, volume), side, volume)
-  const { lots, reason } = await tradeAtMarket(position, side === 'long' ? 'SELL' : 'BUY', parts)
-  const summary = t('closeResult', position.instrument_id, lots, volume)
-  if (reason) throw new Error(`${summary} (${reason})`)
+  const cancelled: Order[] = []
+  const { lots, reason } = await freeUp(position, side, volume, cancelled).then(
+    (freed) => tradeAtMarket(position, closingDirection(side), closingParts(freed, side, volume)),
+    (error: Error) => ({ lots: 0, reason: error.message }),
+  )
+  const closed = describeClose(position, lots, volume, reason)
+  const summary = cancelled.length ? `${t('cancelledCount', cancelled.length)}\n${closed}` : closed
+  if (reason) throw new Error(summary)
   return summary
 }
 
 /** Close lots at market, then open as many the other way. Nothing is opened unless all were closed. */
 export async function reversePosition(position: Position, side: Side, volume: number): Promise<string> {
   const closed = await closePosition(position, side, volume)
-  const { lots, reason } = await tradeAtMarket(position, side === 'long' ? 'SELL' : 'BUY', [{ offset: 'OPEN', volume }])
+  const { lots, reason } = await tradeAtMarket(position, closingDirection(side), [{ offset: 'OPEN', volume }])
   const summary = t(side === 'long' ? 'reversedToShort' : 'reversedToLong', closed, lots, volume)
   if (reason) throw new Error(`${summary} (${reason})`)
   return summary
@@ -192,13 +228,22 @@ export async function reversePosition(position: Position, side: Side, volume: nu
 
 /** Open lots on the other side of a position at market (锁仓), which fixes their profit without closing them. */
 export async function lockPosition(position: Position, side: Side, volume: number): Promise<string> {
-  const { lots, reason } = await tradeAtMarket(position, side === 'long' ? 'SELL' : 'BUY', [{ offset: 'OPEN', volume }])
+  const { lots, reason } = await tradeAtMarket(position, closingDirection(side), [{ offset: 'OPEN', volume }])
   const summary = t('lockResult', position.instrument_id, lots, volume)
   if (reason) throw new Error(`${summary} (${reason})`)
   return summary
 }
 
 const PAGE_SIZE = 200
+
+/** Cancel every order, also after a failure. Describe the result, if there were any. */
+async function cancelEach<T>(chosen: T[], cancelOne: (order: T) => Promise<unknown>, result: Word): Promise<string> {
+  const failures: string[] = []
+  for (const order of chosen) await cancelOne(order).catch((error: Error) => failures.push(error.message))
+  const summary = t(result, chosen.length - failures.length)
+  if (failures.length) throw new Error(`${summary} (${failures.join('; ')})`)
+  return chosen.length ? summary : ''
+}
 
 /** Cancel those of an account's pending conditional orders that `unwanted` selects. Describe the result, if there were any. */
 async function cancelConditionals(
@@ -211,20 +256,35 @@ async function cancelConditionals(
     const query = `account_id=${account_id}&status=PENDING&page=${page}&page_size=${PAGE_SIZE}`
     pending.push(...(await call<{ orders: Conditional[] }>('GET', `/api/order/conditional/list?${query}`)).orders)
   }
-  const chosen = pending.filter(unwanted)
-  const failures: string[] = []
-  for (const one of chosen)
-    await call('DELETE', `/api/order/conditional/${one.conditional_order_id}`).catch((error: Error) =>
-      failures.push(error.message),
+  const remove = (one: Conditional) => call('DELETE', `/api/order/conditional/${one.conditional_order_id}`)
+  return cancelEach(pending.filter(unwanted), remove, result)
+}
+
+export interface HeldSide {
+  position: Position
+  side: Side
+  volume: number
+}
+
+/** Split positions into their long and short sides. */
+export const sides = (positions: Position[]): HeldSide[] =>
+  positions
+    .flatMap((position) =>
+      (['long', 'short'] as const).map((side) => ({ position, side, volume: position[`volume_${side}`] })),
     )
-  const summary = t(result, chosen.length - failures.length)
-  if (failures.length) throw new Error(`${summary} (${failures.join('; ')})`)
-  return chosen.length ? summary : ''
+    .filter((one) => one.volume > 0)
+
+/** Return the sides that cannot be closed now. Throws an Error that says why, if that is all of them. */
+async function blockedSides(held: HeldSide[]): Promise<HeldSide[]> {
+  const obstacles = await Promise.all(held.map((one) => obstacleToClosing(one.position, one.side, one.volume)))
+  if (obstacles.every(Boolean))
+    throw new Error(held.map((one, at) => describeClose(one.position, 0, one.volume, obstacles[at])).join('\n'))
+  return held.filter((_, at) => obstacles[at])
 }
 
 /**
  * Make the selected account flat, and cancel every order that could change that. One failure does not stop the rest, and
- * a position that could not be closed keeps its stops.
+ * a position that could not be closed keeps its closing orders and its stops. If none can be closed, nothing changes.
  */
 export async function closeAll(): Promise<string> {
   const lines: string[] = []
@@ -238,14 +298,15 @@ export async function closeAll(): Promise<string> {
       },
     )
   const account_id = heldPositions.value[0]!.account_id
+  const working = workingOrders.value
+  const blocked = await blockedSides(sides(heldPositions.value))
+  const unwanted = working.filter((order) => !blocked.some(({ position, side }) => closes(order, position, side)))
   const held = async () =>
     (await call<{ positions: Position[] }>('GET', `/api/position/account/${account_id}`)).positions
   await attempt(cancelConditionals(account_id, (one) => one.offset === 'OPEN', 'openingCancelled')) // first, or the closes could trigger them
-  await attempt(cancelAll(undefined, account_id))
-  for (const position of await held()) {
-    for (const side of ['long', 'short'] as const)
-      if (position[`volume_${side}`]) await attempt(closePosition(position, side, position[`volume_${side}`]))
-  }
+  const keepsSome = unwanted.length < working.length
+  await attempt(keepsSome ? cancelEach(unwanted, cancel, 'cancelledCount') : cancelAll(undefined, account_id))
+  for (const { position, side, volume } of sides(await held())) await attempt(closePosition(position, side, volume))
   const cancelLeftOver = (left: Position[]) => {
     const protects = ({ instrument_id, direction }: Conditional) =>
       left.some(

@@ -15,6 +15,7 @@ import { moneyColumn } from '../parts/columns'
 import { Form, type Values } from '../parts/Form'
 import { Page, Pairs, Panel, profitPair } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
+import { OfAccount } from '../parts/OfAccount'
 
 interface Bank {
   id: string
@@ -43,7 +44,9 @@ export default function Account() {
   const { refetch, ...journal } = usePages<Flow>(id && `/api/account/${id}/transactions`, 'records')
   useDebouncedChange(account.value, refetch)
   const read = useAccountRead()
-  const { data: banks } = useQuery<{ banks: Bank[]; may_deposit: boolean }>(id && `/api/account/${id}/banks`)
+  const { data: banks, error: banksError } = useQuery<{ banks: Bank[]; may_deposit: boolean }>(
+    id && `/api/account/${id}/banks`,
+  )
   const move =
     (path: string) =>
     async ({ amount, direction, ...others }: Values) => {
@@ -91,50 +94,53 @@ export default function Account() {
           ]}
         />
       )}
+      {banksError && <p role="alert">{banksError}</p>}
       <div class="panels">
-        {movable && mayDeposit && (
-          <Panel title="deposit">
-            <Form action="deposit" send={move('deposit')} fields={[amount]} />
-          </Panel>
-        )}
-        {movable && (
-          <Panel title="withdraw">
-            <Form action="withdraw" send={move('withdraw')} fields={[amount]} />
-          </Panel>
-        )}
-        {movable && banks && banks.banks.length > 0 && (
-          <Panel title="bankTransfer">
-            <Form
-              action="transfer"
-              fields={[
-                {
-                  name: 'bank_id',
-                  label: 'bank',
-                  type: 'select',
-                  options: banks.banks.map((one) => [one.id, bankName(one)]),
-                },
-                {
-                  name: 'direction',
-                  label: 'transferDirection',
-                  type: 'select',
-                  options: (mayDeposit ? (['bank_in', 'bank_out'] as const) : (['bank_out'] as const)).map((one) => [
-                    one,
-                    t(one),
-                  ]),
-                },
-                amount,
-              ]}
-              send={move('transfer')}
-            />
-          </Panel>
-        )}
+        <OfAccount>
+          {movable && mayDeposit && (
+            <Panel title="deposit">
+              <Form action="deposit" send={move('deposit')} fields={[amount]} />
+            </Panel>
+          )}
+          {movable && (
+            <Panel title="withdraw">
+              <Form action="withdraw" send={move('withdraw')} fields={[amount]} />
+            </Panel>
+          )}
+          {movable && banks && banks.banks.length > 0 && (
+            <Panel title="bankTransfer">
+              <Form
+                action="transfer"
+                fields={[
+                  {
+                    name: 'bank_id',
+                    label: 'bank',
+                    type: 'select',
+                    options: banks.banks.map((one) => [one.id, bankName(one)]),
+                  },
+                  {
+                    name: 'direction',
+                    label: 'transferDirection',
+                    type: 'select',
+                    options: (mayDeposit ? (['bank_in', 'bank_out'] as const) : (['bank_out'] as const)).map((one) => [
+                      one,
+                      t(one),
+                    ]),
+                  },
+                  amount,
+                ]}
+                send={move('transfer')}
+              />
+            </Panel>
+          )}
+        </OfAccount>
         <Panel title="openAccount">
           <Form
             action="openAccount"
             send={open}
             fields={[
               { name: 'account_name', label: 'name' },
-              ...(mayDeposit ? [{ name: 'init_cash', label: 'amount', type: 'number', optional: true } as const] : []),
+              ...(mayDeposit ? [{ ...amount, name: 'init_cash', optional: true, check: checkDeposit }] : []),
             ]}
           />
         </Panel>

@@ -1,12 +1,11 @@
 /** Batch orders: the server parses a table, its rows are previewed in order, and then all are sent in one request. */
 import { useRef } from 'preact/hooks'
 import type { OrderTable } from '../core/api'
-import { forgetSentRows, isToSend, marginOf, previewRows, sendRows, sentRows, type Row } from '../core/batch'
-import { money } from '../core/format'
+import { forgetSentRows, isToSend, previewRows, sendRows, sentRows, statusOf, summaryOf, type Row } from '../core/batch'
 import { confirmOrStop } from '../core/questions'
+import { clearFilters } from '../core/route'
 import { call } from '../core/session'
-import { account } from '../core/state'
-import { privateSignal } from '../core/storage'
+import { account, accountSignal } from '../core/state'
 import { base64, describe } from '../core/tables'
 import { confirmAbove } from '../core/ticket'
 import { orderSide, t } from '../core/words'
@@ -26,8 +25,8 @@ interface Preview {
 const TONES = { ready: '', depends: 'high', rejected: 'wrong', unknown: 'high', sent: 'dim' }
 
 // The table and its results stay while the user looks at another page.
-const draft = privateSignal<string | File>('')
-const lastPreview = privateSignal<Preview | undefined>(undefined)
+const draft = accountSignal<string | File>('')
+const lastPreview = accountSignal<Preview | undefined>(undefined)
 
 export default function Batch() {
   const action = useAction()
@@ -51,15 +50,13 @@ export default function Batch() {
   }
   const preview = async (ignore_columns: string[]) => {
     lastPreview.value = undefined
+    clearFilters() // they would hide rows that "Send all" sends
     const content = typeof source === 'string' ? { text: source } : { file: await base64(source) }
     const table = await call<OrderTable>('POST', '/api/order/read-table', { ...content, ignore_columns })
     const rows = await previewRows(id, table.orders)
     lastPreview.value = { account_id: id, table, rows }
     if (table.problems.length) throw new Error(t('fixTable'))
-    const allowed = rows.filter(isToSend)
-    const summary = `${t('rows', allowed.length)}, ${t('margin')} ${money(marginOf(allowed))}.`
-    const leftOut = rows.length - allowed.length
-    return `${summary} ${leftOut ? t('rowsLeftOut', leftOut) : t('notSentYet')}`
+    return summaryOf(id, rows)
   }
   const send = async () => {
     const large = toSend.filter(({ terms }) => terms.volume > confirmAbove.value).map(({ line }) => line)
@@ -167,7 +164,7 @@ export default function Batch() {
               show: (o) => o.terms.price ?? t('marketOrder'),
               tone: (o) => (o.terms.price === undefined ? 'high' : ''),
             },
-            { title: 'status', of: (o) => o.note, tone: (o) => TONES[o.state] },
+            { title: 'status', of: statusOf, tone: (o) => TONES[o.state] },
           ]}
         />
       )}

@@ -9,7 +9,10 @@ import { accountTitle } from '../parts/ContestBar'
 import { moneyColumn } from '../parts/columns'
 import { Page, Pairs, Panel } from '../parts/Layout'
 import { List, type Column } from '../parts/List'
+import { OfAccount } from '../parts/OfAccount'
 import { InstrumentLink } from '../parts/AccountTables'
+
+const POLL_MS = 3_000 // no message reports an order fee or a change of terms
 
 /** Format a fee as a share of turnover, an amount per lot, or both. */
 const rate = (part: number, amount: number) =>
@@ -47,9 +50,17 @@ function chargedOnce(positions: AccountMargin['positions']) {
 }
 
 export default function Costs() {
+  return (
+    <OfAccount>
+      <AccountCosts />
+    </OfAccount>
+  )
+}
+
+function AccountCosts() {
   const id = account.value?.account_id
-  const { data: fees, error } = useQuery<AccountFees>(id && `/api/account/${id}/commission`)
-  const { data: margin, error: marginError } = useQuery<AccountMargin>(id && `/api/account/${id}/margin`)
+  const { data: fees, error } = useQuery<AccountFees>(id && `/api/account/${id}/commission`, POLL_MS)
+  const { data: margin, error: marginError } = useQuery<AccountMargin>(id && `/api/account/${id}/margin`, POLL_MS)
   const listed = [...instruments.value.values()]
     .filter((one) => !hasEnded(one))
     .sort((a, b) => a.instrument_id.localeCompare(b.instrument_id))

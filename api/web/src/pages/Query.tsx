@@ -2,7 +2,7 @@
 import { useState } from 'preact/hooks'
 import type { QueryResult } from '../core/api'
 import { integer, ms } from '../core/format'
-import { rowsOf, type Row } from '../core/history'
+import { clearFilters } from '../core/route'
 import { call, download } from '../core/session'
 import { t, type Word } from '../core/words'
 import { Page } from '../parts/Layout'
@@ -12,6 +12,19 @@ const EXAMPLE =
   'SELECT instrument_id, COUNT(*) AS trades, SUM(volume) AS lots FROM trades GROUP BY instrument_id ORDER BY lots DESC'
 const TABLES = 'trades, quotes, books, klines, settlements, orders, fills, positions, funds, equity, statements'
 
+type Value = string | number | boolean | null | Value[]
+
+interface Row {
+  number: number
+  values: Value[]
+}
+
+/** Return a value as one cell. A list's items get spaces between them, as in the exchange's own CSV file. */
+function cellOf(value: Value | undefined) {
+  if (Array.isArray(value)) return value.join(' ')
+  return typeof value === 'boolean' ? String(value) : value
+}
+
 export default function Query() {
   const [text, write] = useState(sessionStorage.getItem('sql') ?? EXAMPLE)
   const [response, show] = useState<{ result?: QueryResult; error?: string; busy?: boolean; notes?: string[] }>({})
@@ -19,6 +32,7 @@ export default function Query() {
   const run = async () => {
     sessionStorage.setItem('sql', text)
     show({ busy: true })
+    clearFilters()
     try {
       show({ result: await call<QueryResult>('POST', '/api/data/query?big_integers=text', request) })
     } catch (error) {
@@ -28,13 +42,13 @@ export default function Query() {
   const file = (format: string) =>
     download(`/api/data/export?format=${format}`, `query.${format}`, request)
       .then((notes) => show((shown) => ({ result: shown.result, notes })))
-      .catch((error: Error) => show({ error: error.message }))
-  const columns = (response.result?.columns ?? []).map((name): Column<Row> => ({
+      .catch((error: Error) => show((shown) => ({ result: shown.result, error: error.message })))
+  const columns = (response.result?.columns ?? []).map((name, at): Column<Row> => ({
     title: name as Word,
     plain: true,
-    of: ({ [name]: value }) => (typeof value === 'boolean' ? String(value) : value),
+    of: ({ values }) => cellOf(values[at]),
   }))
-  const rows = response.result ? rowsOf(response.result).map((row, i) => ({ ...row, '': i })) : []
+  const rows = ((response.result?.data ?? []) as unknown as Value[][]).map((values, number) => ({ values, number }))
   return (
     <Page title="query">
       <p class="dim">
@@ -73,7 +87,7 @@ export default function Query() {
           {note}
         </p>
       ))}
-      {response.result && <List name="query" rows={rows} columns={columns} id={(row) => String(row[''])} />}
+      {response.result && <List name="query" rows={rows} columns={columns} id={(row) => String(row.number)} />}
     </Page>
   )
 }

@@ -25,13 +25,10 @@ export default function Rankings() {
     15_000,
   )
   const dates = (['from', 'to'] as const).map((name) => (
-    <input
-      key={name}
-      type="date"
-      aria-label={t(name === 'from' ? 'firstDay' : 'finalDay')}
-      value={name === 'from' ? from : to}
-      onChange={(e) => filter(name, e.currentTarget.value)}
-    />
+    <label key={name} class="tools dim">
+      {t(name === 'from' ? 'firstDay' : 'finalDay')}
+      <input type="date" value={name === 'from' ? from : to} onChange={(e) => filter(name, e.currentTarget.value)} />
+    </label>
   ))
   const linked = (one: Ranked) =>
     one.account_id && hasPermission('ViewAllAccounts') ? (

@@ -30,6 +30,7 @@ export default function Settings() {
     return [t('passwordChanged'), ...(keys?.length ? [t('keysStillValid'), keys.join(', ')] : [])].join(' ')
   }
   const saveTicket = async ({ lots, ticks }: Values) => {
+    if (!Number.isInteger(lots) || Number(lots) < 0) throw new Error(t('notACount', t('confirmAbove'), Number(lots)))
     if (!Number.isInteger(ticks) || Number(ticks) < 1) throw new Error(t('invalidTicks'))
     confirmAbove.value = Number(lots)
     throughTicks.value = Number(ticks)

@@ -26,6 +26,7 @@ import { ClickLadder } from '../parts/ClickLadder'
 import { Holding } from '../parts/Holding'
 import { Ladder } from '../parts/Ladder'
 import { MainMark } from '../parts/MainMark'
+import { OfAccount } from '../parts/OfAccount'
 import { defaultInstrument, mainOf, NoAccount, rememberInstrument } from '../parts/Shell'
 import { Shortcuts } from '../parts/Shortcuts'
 import { token } from '../core/session'
@@ -137,7 +138,9 @@ function Workspace({ instrument, day }: Props) {
             {account.value ? <Ticket instrument={instrument} /> : ready.value ? <NoAccount /> : null}
           </section>
           <section class="own">
-            <AccountPanel instrument={instrument} />
+            <OfAccount>
+              <AccountPanel instrument={instrument} />
+            </OfAccount>
           </section>
           <Shortcuts instrument={instrument} />
         </>

@@ -15,6 +15,8 @@ import {
   freeLots,
   lockPosition,
   reversePosition,
+  sides,
+  type HeldSide,
 } from '../core/trading'
 import { inLanguage, orderSide, t, type Word } from '../core/words'
 import { Button } from './Button'
@@ -31,6 +33,9 @@ const shortTime = (time_ns: number) => {
 }
 const directionTone = (row: { direction: string }) => (row.direction === 'BUY' ? 'up' : 'down')
 const direction = (row: { direction: string; offset: string }) => orderSide(row)
+
+const cancelReason = ({ cancel_reason }: Order) =>
+  cancel_reason && cancel_reason !== 'by_client' ? t(cancel_reason as Word) : ''
 
 export const ORDERS: Column<Order>[] = [
   {
@@ -52,10 +57,11 @@ export const ORDERS: Column<Order>[] = [
   {
     title: 'status',
     of: (o) => t(o.status as Word),
+    exported: (o) => t(o.status as Word) + (cancelReason(o) && ` (${cancelReason(o)})`),
     show: (o) => (
       <>
         {t(o.status as Word)}
-        {o.cancel_reason && o.cancel_reason !== 'by_client' ? <small> {t(o.cancel_reason as Word)}</small> : null}
+        {cancelReason(o) && <small> {cancelReason(o)}</small>}
       </>
     ),
   },
@@ -146,6 +152,10 @@ function tradeSide(trade: Trade): string {
   return notes.length ? `${direction(trade)} (${notes.join(', ')})` : direction(trade)
 }
 
+/** A bust refunds a trade's fee and takes back its profit, so the totals count neither. */
+const unlessBusted = (amount: (trade: Trade) => number | null) => (trade: Trade) =>
+  trade.busted ? null : amount(trade)
+
 /** The columns of trades from the history. A profit counts from the opening price, also for lots held overnight. */
 export const TRADES: Column<Trade>[] = [
   { title: 'time', of: (o) => formatTime(o.trade_time_ns, 'moment'), show: (o) => shortTime(o.trade_time_ns) },
@@ -157,36 +167,38 @@ export const TRADES: Column<Trade>[] = [
   },
   priceColumn('price', (o) => o.price),
   { title: 'volume', of: (o) => o.volume },
-  moneyColumn('fee', (o) => o.commission, 2),
-  profitColumn('closeProfitByTrade', (o) => o.close_profit_by_trade ?? o.close_profit, 2),
+  moneyColumn(
+    'fee',
+    unlessBusted((o) => o.commission),
+    2,
+  ),
+  profitColumn(
+    'closeProfitByTrade',
+    unlessBusted((o) => o.close_profit_by_trade ?? o.close_profit),
+    2,
+  ),
   { title: 'orderId', of: (o) => o.order_id, rank: 3, tone: () => 'dim' },
 ]
 
 /** The columns of recent trades, which know only their profit since the last settlement. */
 export const RECENT_TRADES = TRADES.map((one) =>
-  one.title === 'closeProfitByTrade' ? profitColumn<Trade>('profitToday', (o) => o.close_profit, 2) : one,
+  one.title === 'closeProfitByTrade'
+    ? profitColumn(
+        'profitToday',
+        unlessBusted((o) => o.close_profit),
+        2,
+      )
+    : one,
 )
 
-export interface Side {
-  position: Position
-  side: 'long' | 'short'
-  volume: number
-}
-export const sides = (positions: Position[]): Side[] =>
-  positions
-    .flatMap((position) =>
-      (['long', 'short'] as const).map((one) => ({ position, side: one, volume: position[`volume_${one}`] })),
-    )
-    .filter((one) => one.volume > 0)
-
-export function unrealized({ position, side: one, volume }: Side): number {
+export function unrealized({ position, side: one, volume }: HeldSide): number {
   const terms = instruments.value.get(position.instrument_id)
   if (!terms) return position[`float_profit_${one}`]
   const worth = lastPrice(position.instrument_id) * terms.volume_multiple * volume
   return one === 'long' ? worth - position.open_cost_long : position.open_cost_short - worth
 }
 
-const POSITIONS: Column<Side>[] = [
+const POSITIONS: Column<HeldSide>[] = [
   {
     title: 'instrument',
     of: (o) => o.position.instrument_id,
@@ -210,7 +222,7 @@ const POSITIONS: Column<Side>[] = [
   moneyColumn('margin', (o) => o.position[`margin_${o.side}`], 3),
 ]
 
-function PositionActions({ one }: { one: Side }) {
+function PositionActions({ one }: { one: HeldSide }) {
   const { position, side, volume } = one
   const [lots, setLots] = useState<number | undefined>(volume)
   const withLots = (act: (lots: number) => unknown) => () => {
@@ -250,7 +262,7 @@ function PositionActions({ one }: { one: Side }) {
 
 /** Position table. Clicking a row opens its instrument with its lots in the ticket. Close, Reverse and Lock trade at market. */
 export function Positions({ rows, small = true }: { rows: Position[]; small?: boolean }) {
-  const fill = (one: Side) => {
+  const fill = (one: HeldSide) => {
     go('trade', one.position.instrument_id)
     switchTicket(one.position.instrument_id)
     ticketVolume.value = freeLots(one.position, one.side) || one.volume
@@ -271,22 +283,18 @@ export function Positions({ rows, small = true }: { rows: Position[]; small?: bo
 
 const conditionalStatus = (one: Conditional) => t(isWaiting(one) ? 'triggeredWaiting' : (one.status as Word))
 
+const conditionalLots = (one: Conditional) =>
+  one.close_all ? t('all') : one.status === 'PENDING' ? (one.volume_left ?? one.volume) || t('afterFill') : one.volume
+const condition = (one: Conditional) =>
+  `${one.trigger_condition === 'GE' ? '≥' : '≤'} ${priceIn(one.instrument_id, one.trigger_price)}`
+
 export const CONDITIONALS: Column<Conditional>[] = [
   { title: 'time', of: (o) => formatTime(o.created_at_ns, 'moment'), rank: 3 },
   { title: 'instrument', of: (o) => o.instrument_id, show: (o) => <InstrumentLink id={o.instrument_id} /> },
   { title: 'side', of: direction, tone: directionTone },
   { title: 'kind', of: kindOf, rank: 2 },
-  {
-    title: 'volume',
-    of: (o) => o.volume,
-    show: (o) =>
-      o.close_all ? t('all') : o.status === 'PENDING' ? (o.volume_left ?? o.volume) || t('afterFill') : o.volume,
-  },
-  {
-    title: 'trigger',
-    of: (o) => o.trigger_price,
-    show: (o) => `${o.trigger_condition === 'GE' ? '≥' : '≤'} ${priceIn(o.instrument_id, o.trigger_price)}`,
-  },
+  { title: 'volume', of: (o) => o.volume, show: conditionalLots, exported: (o) => String(conditionalLots(o)) },
+  { title: 'trigger', of: (o) => o.trigger_price, show: condition, exported: condition },
   {
     title: 'price',
     rank: 2,

@@ -41,8 +41,12 @@ export function useAction(): Action {
 }
 
 export function ActionOutput({ message, error }: Pick<State, 'message' | 'error'>) {
+  const output = useRef<HTMLOutputElement>(null)
+  useEffect(() => {
+    if (message) output.current!.scrollIntoView({ block: 'nearest' }) // it may lie behind a phone's tab bar
+  }, [message])
   return (
-    <output role={error ? 'alert' : 'status'} class={error ? 'wrong' : ''}>
+    <output ref={output} role={error ? 'alert' : 'status'} class={error ? 'wrong' : ''}>
       {message}
     </output>
   )

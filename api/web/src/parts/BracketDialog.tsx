@@ -8,10 +8,11 @@ import {
   protectedLots,
   protectPosition,
 } from '../core/conditionals'
+import { fetchInstrument } from '../core/instruments'
 import { showResult } from '../core/results'
-import { lastPrice, priceIn } from '../core/state'
-import { privateSignal } from '../core/storage'
+import { accountSignal, lastPrice, priceIn } from '../core/state'
 import type { Side } from '../core/trading'
+import { confirmTriggers } from '../core/triggers'
 import { orderSide, t } from '../core/words'
 import { Form, type Values } from './Form'
 
@@ -20,7 +21,7 @@ type Target = ({ order: Order } | { position: Position; side: Side; volume: numb
   take_profit?: number
 }
 
-export const bracketTarget = privateSignal<Target | undefined>(undefined)
+export const bracketTarget = accountSignal<Target | undefined>(undefined)
 
 /** Describe legs by their trigger prices, such as "69900 / 70100". */
 export function describeLegs(legs: Conditional[]): string {
@@ -44,6 +45,7 @@ export function BracketDialog() {
     if (prices.stop_loss === undefined && prices.take_profit === undefined) return remove()
     if ('side' in target && !(Number.isInteger(volume) && Number(volume) >= 1 && Number(volume) <= target.volume))
       throw new Error(`${t('volume')}: 1–${target.volume}`)
+    confirmTriggers(await fetchInstrument(instrument_id), Object.values(prices).map(Number))
     const saved = await ('order' in target
       ? attachBracket(account_id, { order_id: target.order.order_id }, prices)
       : protectPosition(target.position, target.side, Number(volume), prices))

@@ -9,6 +9,7 @@ import { runAction } from '../core/results'
 import { call } from '../core/session'
 import { account, lastPrice, priceIn } from '../core/state'
 import { roundToTick } from '../core/trading'
+import { confirmTriggers } from '../core/triggers'
 import { inLanguage, t, type Word } from '../core/words'
 import { Button } from './Button'
 import { Form, type Values } from './Form'
@@ -25,13 +26,18 @@ const WHEN = {
   ],
 } as const
 
-/** Return the id of the named contract. Throws an Error if a price is off its tick, or if the order would trigger immediately. */
-async function checkPrices(name: string, values: Values): Promise<string> {
+/**
+ * Return the id of the named contract. Throws an Error if a price is off its tick, if the order would trigger
+ * immediately, or if the user declines a distant trigger.
+ */
+async function checkPrices(name: string, values: Values, isBracket = false): Promise<string> {
   const instrument = await fetchInstrument(name)
   const tick = instrument.price_tick
   for (const price of [values.trigger_price, values.limit_price])
     if (typeof price === 'number' && roundToTick(price, tick) !== price) throw new Error(t('offTick', price, tick))
-  checkNotReached(instrument, String(values.trigger_condition), Number(values.trigger_price))
+  const trigger = Number(values.trigger_price)
+  if (!isBracket) checkNotReached(instrument, String(values.trigger_condition), trigger) // the exchange checks a bracket
+  confirmTriggers(instrument, [trigger])
   return instrument.instrument_id
 }
 
@@ -58,7 +64,7 @@ export function Conditionals({
       </span>
     )
   const change = async (values: Values) => {
-    if (!chosen!.bracket_id) await checkPrices(chosen!.instrument_id, values) // the exchange checks a bracket
+    await checkPrices(chosen!.instrument_id, values, Boolean(chosen!.bracket_id))
     await call('PUT', `/api/order/conditional/${chosen!.conditional_order_id}`, values)
     refetch()
     choose(undefined)

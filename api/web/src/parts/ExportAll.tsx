@@ -2,9 +2,8 @@
 import { useState } from 'preact/hooks'
 import { runAction } from '../core/results'
 import { call } from '../core/session'
-import { saveCsv } from '../core/tables'
 import { t } from '../core/words'
-import type { Column } from './List'
+import { saveTable, type Column } from './List'
 
 const ROWS_MAX = 50_000 // the SQL query page exports more
 
@@ -32,10 +31,7 @@ export function ExportAll<T>({
       rows.push(...(page[part] as T[]))
       cursor = page.next_cursor as string | null
     } while (cursor && rows.length < ROWS_MAX)
-    saveCsv(
-      [columns.map((column) => t(column.title)), ...rows.map((row) => columns.map((column) => column.of(row)))],
-      name,
-    )
+    saveTable(columns, rows, name)
     if (cursor) throw new Error(t('exportCut', rows.length))
   }
   return (

@@ -21,6 +21,7 @@ export interface Field {
   hint?: string
   complete?: string // HTML autocomplete token
   focus?: boolean // focus the field when it appears
+  check?: (value: number, label: string) => void // throws an Error if a number is not allowed
   changed?: (value: string) => void // called when a select gets another value
   control?: ComponentChildren // replaces the label and the input, and must have an input with this name
 }
@@ -105,12 +106,26 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
           {t(busy ? 'working' : action)}
         </button>
         <ActionOutput
-          message={invalid && error instanceof ApiError ? error.about(t(invalid.label)) : message}
+          message={
+            invalid && error instanceof ApiError
+              ? error.about(t(invalid.label))
+              : error
+                ? withLabels(message, fields)
+                : message
+          }
           error={error}
         />
       </div>
     </form>
   )
+}
+
+/** Replace the API's names of a form's fields with their labels. Quoted text is the user's own, and stays. */
+function withLabels(message: string, fields: Field[]): string {
+  return message.replace(/(?<![\w'"“])[a-z]+(_[a-z]+)+\b|^[a-z]+(?= must | 须|: )/g, (name) => {
+    const field = fields.find((one) => one.name === name)
+    return field ? t(field.label) : name
+  })
 }
 
 function Entry({ field, invalid }: { field: Field; invalid: boolean }) {
@@ -172,7 +187,7 @@ class InvalidField extends Error {
 /** Read and validate the fields. Throws InvalidField. */
 function read(fields: Field[], form: HTMLFormElement): Values {
   const values: Values = {}
-  for (const { name, label, type, optional } of fields) {
+  for (const { name, label, type, optional, check } of fields) {
     const input = form.elements.namedItem(name) as HTMLInputElement
     if (type === 'checkbox') {
       values[name] = input.checked
@@ -185,6 +200,7 @@ function read(fields: Field[], form: HTMLFormElement): Values {
     }
     const value = type === 'number' ? parseNumber(text) : text
     if (value === undefined) throw new InvalidField(name, t('notANumber', t(label), text))
+    check?.(Number(value), t(label))
     values[name] = value
   }
   return values

@@ -1,9 +1,10 @@
 /** The position in one contract, beside the ticket. It is for narrow windows, where the list is out of view. */
 import type { Instrument } from '../core/api'
-import { money, price, signed, trend } from '../core/format'
+import { exactPrice, money, signed, trend } from '../core/format'
 import { heldPositions } from '../core/state'
+import { sides } from '../core/trading'
 import { t } from '../core/words'
-import { sides, unrealized } from './AccountTables'
+import { unrealized } from './AccountTables'
 
 export function Holding({ instrument }: { instrument: Instrument }) {
   const held = sides(heldPositions.value.filter((position) => position.instrument_id === instrument.instrument_id))
@@ -25,7 +26,7 @@ export function Holding({ instrument }: { instrument: Instrument }) {
       {only && (
         <p>
           <small>{t('entryPrice')}</small>
-          <span>{price(only.position[`open_price_${only.side}`], instrument.price_tick)}</span>
+          <span>{exactPrice(only.position[`open_price_${only.side}`], instrument.price_tick)}</span>
         </p>
       )}
     </div>

@@ -36,6 +36,12 @@ interface Props<T> {
 
 const heading = <T,>({ title, plain }: Column<T>): string => (plain ? title : t(title))
 
+/** Save rows as CSV, with a list's columns. */
+export function saveTable<T>(columns: Column<T>[], rows: T[], name: string): void {
+  const cells = rows.map((row) => columns.map((column) => (column.exported ?? column.of)(row)))
+  saveCsv([columns.map(heading), ...cells], name)
+}
+
 export function List<T>({
   name,
   rows,
@@ -79,11 +85,6 @@ export function List<T>({
   const isPartial = total !== undefined && rows && total > rows.length
   const filterHint = isPartial ? 'filterShown' : 'filter'
   const numeric = new Set(columns.filter((column) => shown.some((row) => typeof column.of(row) === 'number')))
-  const table = () =>
-    saveCsv(
-      [columns.map(heading), ...shown.map((row) => columns.map((column) => (column.exported ?? column.of)(row)))],
-      name,
-    )
   const turn = (title: string) =>
     filter(`${name}.sort`, sort === title ? `-${title}` : sort === `-${title}` ? '' : title)
   return (
@@ -102,7 +103,12 @@ export function List<T>({
             {!rows ? '' : total === undefined || total === shown.length ? shown.length : `${shown.length} / ${total}`}
           </span>
           {exportable && (
-            <button type="button" class="quiet" onClick={table} disabled={!shown.length}>
+            <button
+              type="button"
+              class="quiet"
+              onClick={() => saveTable(columns, shown, name)}
+              disabled={!shown.length}
+            >
               {isPartial ? t('csvOfLoaded', shown.length) : 'CSV'}
             </button>
           )}

@@ -17,7 +17,7 @@ interface Props extends Pick<InputHTMLAttributes, 'id' | 'placeholder' | 'disabl
 /** The field keeps its text while the user types, such as "3500." or "0.0". */
 export function NumberInput({ value, set, arrows = true, ...rest }: Props) {
   const show = (input: HTMLInputElement | null) => {
-    if (input && !Number.isNaN(value) && (readNumber(input) ?? 0) !== (value ?? 0)) input.value = String(value ?? '')
+    if (input && !Number.isNaN(value) && readNumber(input) !== value) input.value = String(value ?? '')
   }
   return (
     <input

@@ -2,12 +2,11 @@
 import { useRef, useState } from 'preact/hooks'
 import type { Instrument, Order } from '../core/api'
 import { cancelConditional, isWaiting, kindOf, moveTrigger, pendingConditionals } from '../core/conditionals'
-import { money, price as formatPrice, signed } from '../core/format'
+import { exactPrice, money, signed } from '../core/format'
 import { runAction } from '../core/results'
 import { hasPermission, heldPositions, lastPrice, workingOrders } from '../core/state'
-import { cancelOrders, moveOrders, roundToTick } from '../core/trading'
+import { cancelOrders, moveOrders, roundToTick, sides } from '../core/trading'
 import { orderSide, t } from '../core/words'
-import { sides } from './AccountTables'
 import { bracketTarget } from './BracketDialog'
 
 /** The price pane: its size in pixels, and the prices at its top and bottom edges. */
@@ -162,7 +161,7 @@ function Label({
     event.preventDefault()
     event.stopPropagation()
   }
-  const text = `${line.title} ${formatPrice(price, tick)}`
+  const text = `${line.title} ${exactPrice(price, tick)}`
   return (
     <div class={line.tone}>
       {inside && <hr style={{ top: `${at}px` }} />}

@@ -17,7 +17,7 @@ const PASSWORD: Field = { name: 'password', label: 'password', type: 'password',
 const CODE: Field = { name: 'code', label: 'code', complete: 'one-time-code' }
 
 export function SecondFactor() {
-  const { data, refetch } = useQuery<Status>(PATH)
+  const { data, error, refetch } = useQuery<Status>(PATH)
   const [setup, show] = useState<NewFactor>()
   const has = data?.state === 'set'
   const renewed = (second_factor: 'none' | 'set') => {
@@ -82,6 +82,7 @@ export function SecondFactor() {
       <p class={me.value?.second_factor === 'missing' ? 'notice high' : 'dim'}>
         {t(me.value?.second_factor === 'missing' ? 'mustHaveFactor' : 'aboutFactor')}
       </p>
+      {error && <p role="alert">{error}</p>}
       {has && (
         <p>
           {t('factorSince')} {formatTime(data.set_at_ns, 'moment')} · {t('recoveryLeft')} {data.recovery_codes}

@@ -13,7 +13,6 @@ import {
   PRICE_MODES,
   bracketTicks,
   closableLots,
-  dryRun,
   fixedPrice,
   followBook,
   kind,
@@ -27,7 +26,7 @@ import {
   volume,
   warningOf,
 } from '../core/ticket'
-import { describeOrder, type Direction, type Terms } from '../core/trading'
+import { describeOrder, dryRun, type Direction, type Terms } from '../core/trading'
 import { orderSide, t } from '../core/words'
 import { NumberInput } from './NumberInput'
 
@@ -175,11 +174,11 @@ export function Ticket({ instrument }: { instrument: Instrument }) {
       {t(`${name}_ticks`)}
       <NumberInput
         id={name}
-        value={bracketTicks[name].value === 0 ? undefined : bracketTicks[name].value}
+        value={bracketTicks[name].value}
         placeholder={t('optional')}
         disabled={offset.value.startsWith('CLOSE')}
         set={(value) => {
-          bracketTicks[name].value = value ?? 0
+          bracketTicks[name].value = value
         }}
       />
     </label>

@@ -15,6 +15,18 @@ export const TOKEN = `header.${btoa('{"sub":"U1"}')}.signature`
 export const writes: [string, any][] = []
 export const exchange = { answer: (_request: string, _body: any, _query: URLSearchParams): unknown => ({}) }
 
+/** An answer with which the trading rules reject a request. */
+export class Rejection {
+  code = 4000
+  outcome = 'rejected'
+  retry = 'no'
+  details = {}
+  constructor(
+    readonly name: string,
+    readonly message: string,
+  ) {}
+}
+
 export class Socket {
   static newest: Socket
   onmessage = (_message: { data: string }) => {}
@@ -29,14 +41,20 @@ for (const [name, value] of Object.entries({
   sessionStorage: storage(),
   location: { href: 'http://127.0.0.1/', hash: '' },
   navigator: { language: 'en' },
-  document: { querySelector: () => null, documentElement: { dataset: {} } },
+  history: { state: null, replaceState: () => {} },
+  document: { querySelector: () => null, getElementById: () => null, documentElement: { dataset: {} } },
   matchMedia: () => ({ matches: false }),
   addEventListener: () => {},
   WebSocket: Socket,
   fetch: async (url: string, { method, body }: { method: string; body?: string }) => {
     const [request, sent] = [`${method} ${new URL(url).pathname}`, body && JSON.parse(body)]
-    if (method !== 'GET') writes.push([request, sent])
-    return { headers: new Headers(), json: async () => ({ success: true, data: exchange.answer(request, sent, new URL(url).searchParams) }) }
+    const query = new URL(url).searchParams
+    if (method !== 'GET' && !query.has('dry_run')) writes.push([request, sent])
+    const json = async () => {
+      const data = exchange.answer(request, sent, query)
+      return data instanceof Rejection ? { success: false, error: data } : { success: true, data }
+    }
+    return { headers: new Headers(), json }
   },
 }))
   Object.defineProperty(globalThis, name, { value, writable: true })

@@ -94,7 +94,8 @@ for (const buyers of [true, false])
   test(`Close all cancels opening conditional orders first, and ${buyers ? 'stops last' : 'keeps a needed stop'}`, async () => {
     hold(2)
     let lots = 2
-    exchange.answer = (request) => {
+    exchange.answer = (request, _body, query) => {
+      if (query.has('dry_run')) return {}
       if (request.includes('/list'))
         return { orders: [stop('entry', { offset: 'OPEN', direction: 'BUY' }), stop('exit')] }
       if (request.includes('/position/')) return { positions: [long(lots)] }
@@ -140,7 +141,7 @@ test('the steps of a liquidation make one notification', () => {
   step('O21', 1, 69_990)
   assert.deepEqual(
     notifications.value.map((one) => one.text[1]),
-    ['Liquidation · Sell to close SHFE.cu2701: 3 lots @ 69997'],
+    ['Liquidation · Sell to close SHFE.cu2701: 3 lots @ 69996.67'],
   )
 })
 
@@ -185,7 +186,6 @@ test('a trade that arrives through both REST and the socket is listed once', () 
 
 test('an order does not wait for a dry run that gets no answer', async (context) => {
   context.mock.timers.enable({ apis: ['setTimeout'] })
-  Object.assign(document, { getElementById: () => null })
   exchange.answer = (_request, _body, query) => {
     if (query.has('dry_run')) throw new Error('no answer')
     return { order_id: 'O1', status: 'Submitted', filled_volume: 0 }

@@ -4,9 +4,10 @@ import type { EquityCurve, Position, Trade, TradingDay, Transaction } from '../.
 import { usePages, useQuery } from '../../core/queries'
 import { useSettledQuery } from '../../core/settled'
 import { hasPermission, priceIn } from '../../core/state'
+import { sides, type HeldSide } from '../../core/trading'
 import { t } from '../../core/words'
 import { Button } from '../../parts/Button'
-import { sides, TRADES, type Side } from '../../parts/AccountTables'
+import { TRADES } from '../../parts/AccountTables'
 import { POSITION_SIDE, moneyColumn, profitColumn } from '../../parts/columns'
 import { Loading } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
@@ -18,7 +19,7 @@ import { personColumn } from './People'
 
 export function AccountPositions({ rows }: { rows: Position[] }) {
   return (
-    <List<Side>
+    <List<HeldSide>
       name="positions"
       rows={sides(rows)}
       id={(o) => o.position.instrument_id + o.side}

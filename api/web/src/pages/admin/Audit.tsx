@@ -8,7 +8,7 @@ import { hasPermission } from '../../core/state'
 import { inLanguage, t, type Word } from '../../core/words'
 import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
-import { ACTIONS_ZH, FIELDS_ZH } from './auditWords'
+import { ACTIONS_ZH, FIELDS_ZH, NOTES_ZH } from './auditWords'
 import { personColumn } from './People'
 
 const TYPING_MS = 300 // each search is a query of the history
@@ -19,7 +19,7 @@ const UNLISTED = ['request_id', 'success', 'repeated', 'seed'] // a class must n
 /** Name an action in words: AdjustCash becomes "Adjust cash". */
 function actionName(action: string): string {
   const english = action.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
-  return inLanguage([ACTIONS_ZH[action] ?? english, english])
+  return inLanguage([ACTIONS_ZH[action] ?? NOTES_ZH[action] ?? english, english])
 }
 
 function actionOf({ action_name, values }: Decision): string {

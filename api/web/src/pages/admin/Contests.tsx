@@ -8,6 +8,7 @@ import { runAction } from '../../core/results'
 import { filter, go, route } from '../../core/route'
 import { call } from '../../core/session'
 import { instruments as allInstruments } from '../../core/state'
+import { checkDeposit } from '../../core/tables'
 import { t, type Word } from '../../core/words'
 import { moneyColumn } from '../../parts/columns'
 import { Form, type Field, type Values } from '../../parts/Form'
@@ -103,7 +104,13 @@ function All() {
             send={create}
             fields={[
               { name: 'name', label: 'contestName' },
-              { name: 'capital', label: 'startingCapital', type: 'number', value: DEFAULT_CAPITAL },
+              {
+                name: 'capital',
+                label: 'startingCapital',
+                type: 'number',
+                value: DEFAULT_CAPITAL,
+                check: checkDeposit,
+              },
               {
                 name: 'scoring',
                 label: 'scoring',

@@ -108,7 +108,13 @@ export default function Market() {
               { title: 'volume', of: (o) => o.volume },
               personColumn<WholeTrade>('buyer', (o) => o.buy_account_id),
               personColumn<WholeTrade>('seller', (o) => o.sell_account_id),
-              { title: 'bustedTradeId', of: (o) => o.trade_id, rank: 2, tone: () => 'dim' },
+              {
+                title: 'bustedTradeId',
+                of: (o) => o.trade_id,
+                exported: (o) => (o.busted ? `${o.trade_id} (${t('busted')})` : o.trade_id),
+                rank: 2,
+                tone: () => 'dim',
+              },
             ]}
             actions={(o) => (o.busted ? t('busted') : bustLink(o))}
           />

@@ -34,7 +34,7 @@ function read(text: string): Phases[] {
     .map((line) => line.trim())
     .filter(Boolean)
     .map((line) => {
-      const found = /^(\d{1,2}):(\d\d)\s*[-–~]\s*(\d{1,2}):(\d\d)\s+(\w+)$/.exec(line.normalize('NFKC'))
+      const found = /^(\d{1,2}):([0-5]\d)\s*[-–~]\s*(\d{1,2}):([0-5]\d)\s+(\w+)$/.exec(line.normalize('NFKC'))
       if (!found || !(PHASES as readonly string[]).includes(found[5]!))
         throw new Error(t('invalidLine', line, '09:00-10:15 continuous'))
       const [, h1, m1, h2, m2, phase] = found as unknown as [string, string, string, string, string, string]

@@ -6,6 +6,7 @@ import { useQuery } from '../../core/queries'
 import { formatTime } from '../../core/format'
 import { go, href, route } from '../../core/route'
 import { call } from '../../core/session'
+import { checkDeposit } from '../../core/tables'
 import { t, type Word } from '../../core/words'
 import { UserCredentials } from '../../parts/Credentials'
 import { Form, type Field, type Values } from '../../parts/Form'
@@ -89,7 +90,7 @@ function All() {
               { name: 'username', label: 'username' },
               { name: 'password', label: 'password', type: 'password', complete: 'new-password' },
               { name: 'real_name', label: 'personName', optional: true },
-              { name: 'init_cash', label: 'firstDeposit', type: 'number', optional: true },
+              { name: 'init_cash', label: 'firstDeposit', type: 'number', optional: true, check: checkDeposit },
               ...roleFields(['Trader']),
             ]}
           />
@@ -142,7 +143,7 @@ function One({ id }: { id: string }) {
               send={(values) => openAccount(id, values).finally(refetch)}
               fields={[
                 { name: 'account_name', label: 'name', value: 'main' },
-                { name: 'init_cash', label: 'startingCapital', type: 'number', optional: true },
+                { name: 'init_cash', label: 'startingCapital', type: 'number', optional: true, check: checkDeposit },
               ]}
             />
           </Panel>

@@ -91,6 +91,18 @@ export const ACTIONS_ZH: Record<string, string> = {
   WithdrawAnnouncement: '撤回公告',
 }
 
+/** The actions that the audit log records although they are no commands. */
+export const NOTES_ZH: Record<string, string> = {
+  backup: '备份',
+  login: '登录',
+  'members add': '添加节点',
+  'members remove': '移除节点',
+  'members replace': '替换节点',
+  'password forgotten': '忘记密码',
+  'password recovery': '恢复密码',
+  transfer: '转移主节点',
+}
+
 export const FIELDS_ZH: Record<string, string> = {
   account_id: '账户',
   account_name: '账户名称',
