@@ -1,4 +1,4 @@
-"""Continues the program of docs/administration.md through the rest of the day, with a generated client."""
+"""Continues the program of docs/administration-reference.md through the rest of the day, with a generated client."""
 
 import runpy
 

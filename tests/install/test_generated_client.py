@@ -27,7 +27,7 @@ from tests.node.exchange.stream import run as exchange
 pytestmark = pytest.mark.slow
 
 
-GUIDE = Path(__file__).parents[2] / "docs/administration.md"
+GUIDE = Path(__file__).parents[2] / "docs/administration-reference.md"
 GENERATOR = "openapi-python-client==0.29.1"
 READ = """
 import compileall, pathlib
