@@ -85,9 +85,9 @@ async def _handle(
     services: Services, route: Route, path: dict[str, str], request: HttpRequest, trace: Trace | None
 ) -> HttpResponse:
     try:
-        request = _with_client_address(services, request)
-        may_forward = request.forwarded_client is None and not _goes_over_raft(services, route)
-        if services.forwarder is not None and may_forward:
+        if request.forwarded_client is not None or request.forwarded_for is not None:
+            request = _with_client_address(services, request)
+        if services.forwarder is not None and request.forwarded_client is None and not _goes_over_raft(services, route):
             if route.access is Access.WRITE or (
                 route.access is Access.READ and request.arguments.get("level") != "stale"
             ):
@@ -235,7 +235,9 @@ def _success_response(services: Services, route: Route, result: Result, request:
         body["receipt"] = result.receipt
         body["request_id"] = request_id
     data = _encode(body, request)
-    return HttpResponse(result.status, _headers(services, result.status, request, request_id) | result.headers, data)
+    headers = _headers(services, result.status, request, request_id)
+    headers |= result.headers
+    return HttpResponse(result.status, headers, data)
 
 
 def error_response(services: Services, error: ApiError, request: HttpRequest) -> HttpResponse:
@@ -334,32 +336,36 @@ async def _serve(
         slot,
     )
     administrator = principal is not None and principal.may(request_cost.EXEMPT_PERMISSION)
-    with services.in_flight.enter(slot, administrator=administrator):
-        metered = principal is not None or route.allow.market_data
-        try:
-            if route.access is Access.READ and metered and not administrator:
-                with request_cost.Meter(services.rates.rows, holder, request_cost.ORDINARY_ROWS):
-                    result = await route.handler(call)
-            else:
+    metered = principal is not None or route.allow.market_data
+    services.in_flight.acquire(slot, administrator=administrator)
+    try:
+        if route.access is Access.READ and metered and not administrator:
+            with request_cost.Meter(services.rates.rows, holder, request_cost.ORDINARY_ROWS):
                 result = await route.handler(call)
-        except Forbidden as error:
-            if principal is not None:
-                _record_denial(services, route, principal, request.address, error)
-            raise
-        except ApiError as error:
-            if call.has_executed and error.body.retry != "no":  # "not executed" would invite a retry of the first step
-                error.mark_partly_executed()
-            if header_key and error.body.code == REQUEST_ID_REUSED.code:
-                raise idempotency_header.reused() from None
-            raise
-        except ConsensusError as error:
-            if call.has_executed:
-                raise OutcomeUnknown(f"the request's first step was executed, but then: {error}") from None
-            raise
-    mark_known()
+        else:
+            result = await route.handler(call)
+    except Forbidden as error:
+        if principal is not None:
+            _record_denial(services, route, principal, request.address, error)
+        raise
+    except ApiError as error:
+        if call.has_executed and error.body.retry != "no":  # "not executed" would invite a retry of the first step
+            error.mark_partly_executed()
+        if header_key and error.body.code == REQUEST_ID_REUSED.code:
+            raise idempotency_header.reused() from None
+        raise
+    except ConsensusError as error:
+        if call.has_executed:
+            raise OutcomeUnknown(f"the request's first step was executed, but then: {error}") from None
+        raise
+    finally:
+        services.in_flight.release(slot)
+    if caller is None:
+        mark_known()
     if "X-Gaps" not in result.headers:
         result.headers.update(history_pages.gap_header())
-    result.headers.update(headers | limit)
+    result.headers |= headers
+    result.headers |= limit
     return result
 
 

@@ -20,7 +20,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from email.utils import formatdate
-from functools import partial
+from functools import lru_cache, partial
 from http import HTTPStatus
 from itertools import islice
 from math import inf
@@ -238,12 +238,14 @@ class FastPathServer:
     async def _serve(
         self, stream: ClientStream, registration: poller.Registration, first: bytes, address: str
     ) -> bytes | None:
+        replica = self._services.context.replica
         buffer = bytearray(first)
         parsed, head, respond = b"", None, None
         while True:
             if not buffer and not await self._next(stream, registration, buffer):
                 return None
-            await self._services.context.replica.turn()
+            if not replica.turn_at_once():
+                await replica.turn()
             if buffer.startswith(EMPTY_LINE):
                 del buffer[: len(EMPTY_LINE)]
                 continue
@@ -313,7 +315,7 @@ class FastPathServer:
     async def _send(self, stream: ClientStream, response: HttpResponse) -> None:
         body = response.body
         assert isinstance(body, bytes), "fast path routes never stream"
-        head = "".join([f"{name.lower()}: {value}\r\n" for name, value in response.headers.items()])
+        head = _header_template(*response.headers) % tuple(response.headers.values())
         if body or response.status != HTTPStatus.NO_CONTENT:  # RFC 9110, 8.6
             head += f"content-length: {len(body)}\r\n"
         start = body[:SEND_PIECE_BYTES]  # the rest is not copied, because a slow reader keeps it in memory for long
@@ -332,6 +334,12 @@ class FastPathServer:
         if second != self._date[0]:
             self._date = (second, formatdate(second, usegmt=True).encode())
         return self._date[1]
+
+
+@lru_cache(maxsize=256)
+def _header_template(*names: str) -> str:
+    """Return the lines of these headers, with `%s` for each value. Most responses have the same names."""
+    return "".join(f"{name.lower().replace('%', '%%')}: %s\r\n" for name in names)
 
 
 def _http_request(head: Head, address: str, body: bytes) -> HttpRequest:

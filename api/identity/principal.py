@@ -60,7 +60,7 @@ class Principal:
         permissions = self.permissions
         if not allow.admits(permissions):
             self._reject_key_from_before_promotion(allow)
-        require(permissions, allow, by_key=bool(self.claims.grant.key_id))
+            require(permissions, allow, by_key=bool(self.claims.grant.key_id))
 
     def _reject_key_from_before_promotion(self, allow: Allow) -> None:
         """Raise Forbidden if the caller used an API key, and a new key with the same scopes would be allowed."""

@@ -257,9 +257,10 @@ class Tokens:
             self._verified.move_to_end(token)
         if not self._keys.knows(claims.kid):
             raise Unauthenticated("the token is signed with a key that this cluster no longer has; log in again")
-        if claims.expires_s <= self.now_s():
+        now_s = self.now_s()
+        if claims.expires_s <= now_s:
             raise Unauthenticated("the token has expired; log in again", zh="令牌已过期，请重新登录")
-        if claims.grant.since_s + self._login_s <= self.now_s():
+        if claims.grant.since_s + self._login_s <= now_s:
             raise self._too_old()
         user = users.get(claims.user_id)
         if user is None or not claims.hold(user):

@@ -176,10 +176,10 @@ def account_figures_body(account: Account, figures: AccountFigures) -> dict[str,
     body = AccountBody(*fields)
     body.risk_level = RISK_LEVELS[account.risk_level]
     body.liquidating = account.liquidating
-    return msgspec.structs.asdict(body) | {
-        "withheld_profit": money(account.withheld_profit()),
-        "rules": rules_body(account),
-    }
+    rendered = msgspec.structs.asdict(body)
+    rendered["withheld_profit"] = money(account.withheld_profit())
+    rendered["rules"] = rules_body(account)
+    return rendered
 
 
 def rules_body(account: Account) -> dict[str, Any] | None:
