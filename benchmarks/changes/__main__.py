@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import argparse
 import base64
+import random
 import sys
 import tempfile
 import threading
@@ -47,6 +48,7 @@ from qaexchange import SyncClient
 RATE: Final = 5_000
 DELAYS: Final = 40
 PAUSE_S: Final = 0.07  # before each, so that the consumer is waiting
+OTHERS_PER_SECOND: Final = 100
 TRANSACTION_PUTS_MAX: Final = 128  # etcd's default
 LOADERS: Final = 8
 
@@ -57,7 +59,9 @@ class _Row(msgspec.Struct):
     log_index: int
 
 
-def our_delays(wire: Trading, token: str) -> list[float]:
+def our_delays(wire: Trading, token: str, others_per_second: int = 0) -> list[float]:
+    """Return the delays of fills. Other orders, which do not trade, may come at random times before each."""
+    rng = random.Random(1)
     consumer = Consumer(wire.port, token, tables="fills")
     consumer.skip_to_now()
     delays = []
@@ -65,7 +69,12 @@ def our_delays(wire: Trading, token: str) -> list[float]:
         for _ in range(DELAYS):
             seller.sendall(_order(wire.traders[0][1], "SELL"))
             consumer.ask(wait_ms=10_000)
-            time.sleep(PAUSE_S)
+            left_s = PAUSE_S
+            while others_per_second and (gap_s := rng.expovariate(others_per_second)) < left_s:
+                time.sleep(gap_s)
+                left_s -= gap_s
+                seller.sendall(_order(wire.traders[0][1], "SELL", "IOC"))
+            time.sleep(left_s)
             began = time.perf_counter()
             buyer.sendall(_order(wire.traders[1][1], "BUY"))
             assert consumer.receive(), "the orders did not trade"
@@ -73,9 +82,10 @@ def our_delays(wire: Trading, token: str) -> list[float]:
     return delays
 
 
-def _order(account_id: str, direction: str) -> bytes:
+def _order(account_id: str, direction: str, time_condition: str = "GFD") -> bytes:
     order = {"type": "submit_order", "id": 1, "account_id": account_id, "instrument_id": instrument.INSTRUMENT_ID}
     order |= {"direction": direction, "offset": "OPEN", "volume": 1, "price": MID_TICKS / 100}
+    order["time_condition"] = time_condition
     return masked(msgspec.json.encode(order))
 
 
@@ -138,6 +148,7 @@ async def measure_ours(folder: Path, options: argparse.Namespace) -> tuple[dict[
             token = admin.login(ADMIN_USERNAME, cluster.administrator_password or "").token
             admin.sql("SELECT * FROM funds")  # starts a query process, as on a node that has run for a while
         figures = {"delay": median(our_delays(wire, token))}
+        figures["delay among others"] = median(our_delays(wire, token, OTHERS_PER_SECOND))
         pid = cluster.pid(leader.name)
         turns = [
             await thread_cpu_us(wire, pid, options.seconds, turn_token) for turn_token in (None, token) * options.rounds
@@ -215,7 +226,8 @@ async def measure(folder: Path, options: argparse.Namespace) -> list[Figure]:
     return [
         Figure("catching up", our_figures["rate"], "rows/s", read, "etcd", etcd_figures.get("rate")),
         Figure("catching up again, with the Python client", our_figures["client rate"], "rows/s"),
-        Figure("a new fill, p50", our_figures["delay"] * 1_000, "ms", "aim: 50", "etcd", etcd_figures.get("delay_ms")),
+        Figure("a new fill, p50", our_figures["delay"] * 1_000, "ms", "aim: 5", "etcd", etcd_figures.get("delay_ms")),
+        Figure(f"the same among {OTHERS_PER_SECOND} orders a second", our_figures["delay among others"] * 1_000, "ms"),
         Figure(
             "matching thread, with a consumer",
             our_figures["followed"],

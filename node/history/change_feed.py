@@ -63,6 +63,7 @@ class ChangeFeed:
             passed = None
             if not tail.batches_after(position) and tail.covers(position):
                 is_outdated = partial(_is_outdated, select, selection, has_left)
+                self._history.hurry()
                 passed = await tail.waiters.wait(row_filter.topics, deadline, is_outdated)
             awaited = selection
             selection = select()

@@ -19,7 +19,7 @@ from chaos.checkers.change_oracle import ChangeOracle, difference
 from node.exchange import codec, commands
 from node.exchange.machine import Machine
 from node.exchange.types import TimeCondition
-from node.history import change_pages, change_waiters, past_changes
+from node.history import change_pages, change_waiters, past_changes, store
 from node.history.change_feed import ChangeFeed
 from storage import changes
 from storage.changes import START, Entry
@@ -259,6 +259,28 @@ async def test_a_waiting_consumer_hears_of_the_entries_that_a_snapshot_skips(tmp
         nursery.start_soon(install_snapshot)
         with pytest.raises(ChangesMissing):
             await one.page(cursor, wait_s=600)
+
+
+@pytest.mark.parametrize("asks_first", [True, False])
+async def test_a_quiet_node_gathers_no_batch_while_a_consumer_waits(tmp_path, log, expected, asks_first, monkeypatch):
+    monkeypatch.setattr(store, "GATHER_S", 600)
+    monkeypatch.setattr(store, "NEARLY_GATHERED_S", 600)
+    index = expected[0]["log_index"]
+
+    async def apply():
+        if asks_first:
+            await trio.testing.wait_all_tasks_blocked()
+        _, time_ns, raws = next(entry for entry in log if entry[0] == index)
+        results = one.site.machine.apply(index, time_ns, raws)
+        one.history.observe(index, one.site.machine.time_ns, raws, results)
+
+    async with node(tmp_path, [entry for entry in log if entry[0] < index]) as one, trio.open_nursery() as nursery:
+        nursery.start_soon(one.history.run)
+        nursery.start_soon(apply)
+        if not asks_first:
+            await trio.testing.wait_all_tasks_blocked()
+        assert (await one.page(START, wait_s=60)).row_count
+        nursery.cancel_scope.cancel()
 
 
 async def test_a_page_decodes_few_more_rows_than_it_has(tmp_path, monkeypatch):
