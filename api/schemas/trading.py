@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from decimal import Decimal, InvalidOperation
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -521,6 +521,15 @@ def read_coerced(plain: Any, kind: Any, refusal: msgspec.ValidationError, read: 
 
 def read_query(kind: Any, values: dict[str, str]) -> Any:
     """Parse a query string into a Struct. Raises Malformed, naming the parameter."""
+    return _parse_query(kind, values) if values else _default_query(kind)
+
+
+@cache
+def _default_query(kind: Any) -> Any:
+    return _parse_query(kind, {})
+
+
+def _parse_query(kind: Any, values: dict[str, str]) -> Any:
     try:
         try:
             return msgspec.convert(values, kind, strict=False)

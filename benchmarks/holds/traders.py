@@ -89,7 +89,7 @@ def trade(driver: Driver) -> None:
 def catch_up_on_changes(driver: Driver) -> None:
     """Read the change feed from before many large batches, while the node still has them in memory."""
     name = "GET /api/data/changes"
-    cursor = driver.send(name, query={"after": "now"})["cursor"]
+    cursor = driver.send(name, by="trader", query={"after": "now"})["cursor"]
     order = {"instrument_id": MEAL, "direction": "BUY", "offset": "OPEN", "volume": 1, "price": 2_850}
     for _ in range(LAGGED_BATCHES):
         _send_batch(driver, "POST /api/order/batch", orders=[order | {"time_condition": "IOC"}] * BATCH_MAX)

@@ -102,7 +102,7 @@ class TlsStream(trio.abc.AsyncResource):
                 raise  # with data to return, the next call raises the error instead
         return b"".join(parts)
 
-    async def send_all(self, data: bytes) -> None:
+    async def send_all(self, data: bytes | memoryview) -> None:
         """Send all of `data`. Raises trio.BrokenResourceError or trio.ClosedResourceError."""
         await trio.lowlevel.checkpoint()
         try:
