@@ -233,7 +233,7 @@ async def test_a_waiting_consumer_gets_the_rows_of_an_account_that_it_gains(tmp_
     monkeypatch.setattr(change_waiters, "RECHECK_S", 0.01)
     account_id = next(row for row in expected if row["table"] == "fills")["account_id"]
     selection = {"fills": []}
-    query = ChangeQuery(Requester("u", True), 20_000, wait_s=600)
+    query = ChangeQuery(Requester("u", True), 20_000, wait_s=60)
 
     async def trade_and_grant():
         await trio.testing.wait_all_tasks_blocked()
@@ -258,7 +258,7 @@ async def test_a_waiting_consumer_hears_of_the_entries_that_a_snapshot_skips(tmp
         cursor = (await one.page(START, limit=20_000)).last
         nursery.start_soon(install_snapshot)
         with pytest.raises(ChangesMissing):
-            await one.page(cursor, wait_s=600)
+            await one.page(cursor, wait_s=60)
 
 
 @pytest.mark.parametrize("asks_first", [True, False])
