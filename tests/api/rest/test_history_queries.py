@@ -46,7 +46,7 @@ async def ask(node: Node, user_id: str, body: dict[str, Any]) -> dict[str, Any]:
 
 
 async def test_the_guides_queries_without_sql_work(tmp_path: Path) -> None:
-    guide = (Path(__file__).parents[3] / "docs/history.md").read_text("utf-8")
+    guide = (Path(__file__).parents[3] / "docs/queries-reference.md").read_text("utf-8")
     structured, series = map(json.loads, re.findall(r"```json\n(.*?)```", guide, re.DOTALL))
     async with exchange(tmp_path) as cluster:
         node = await cluster.leader()

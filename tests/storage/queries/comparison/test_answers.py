@@ -19,6 +19,7 @@ from tests.storage.queries.comparison.tables import Databases
 from tests.storage.queries.test_query import ask, trade, view
 
 MANUAL = (Path(__file__).parents[4] / "docs/sql.md").read_text(encoding="utf-8")
+REFERENCE = (Path(__file__).parents[4] / "docs/queries-reference.md").read_text(encoding="utf-8")
 FOR_DUCKDB = {
     "DATE '2027-01-05'": "20270105",
     "CAST(trading_day AS DATE)": "as_date(trading_day)",
@@ -40,7 +41,7 @@ def test_random_queries_use_everything_and_agree_with_duckdb(databases):
 
 
 def test_the_manual_lists_the_casts_that_are_compared():
-    names = re.findall("`(.+?)`", re.search("types of casts.*", MANUAL)[0])
+    names = re.findall("`(.+?)`", re.search("types of casts.*", REFERENCE)[0])
     assert {exp.DataType.build(name, dialect=sql.SqlDialect).this for name in names} == set(CASTS)
 
 
