@@ -48,6 +48,7 @@ def test_an_administrator_runs_and_settles_a_day(open_page: OpenPage, market: Ma
     assert call(buyer, "GET", "/api/market/session")["trading_day"] == day
     page.get_by_label(f"Price {COPPER}").press("Enter")
     expect(page.locator("tbody tr", has_text=COPPER).locator("td").nth(4)).to_have_text("70010")
+    expect(page.get_by_role("region", name="Largest changes")).to_contain_text("+100.00")
     page.get_by_role("button", name="Settle the day").click()
     expect(page.locator("section", has_text="Settled days").locator("tbody tr")).to_contain_text([day])
     statement = open_page(f"statements/{day}", buyer)
@@ -133,14 +134,20 @@ def test_a_halt_shows_on_the_overview_until_trading_resumes(open_page: OpenPage,
     go(page, "admin/overview")
     expect(page.locator("main")).to_contain_text(re.compile("The market has been halted since .* a faulty feed"))
     go(page, "admin/sessions")
+    page.get_by_role("button", name="Halt all trading").click()
+    expect(page.get_by_role("status").filter(has_text="Done")).to_be_visible()
+    page.get_by_role("button", name="Open the market").click()
+    expect(page.locator("#result")).to_contain_text("still halted")
     page.get_by_role("button", name="Resume trading").click()
     expect(page.get_by_text("The market is not halted.")).to_be_visible()
+    expect(page.get_by_role("status").filter(has_text=re.compile("Done|still halted"))).to_have_count(0)
     assert {one["phase"] for one in call(admin, "GET", "/api/market/instruments")["instruments"]} == {"continuous"}
 
 
 def test_the_market_can_be_closed_opened_and_settled_early(open_page: OpenPage, market: Market) -> None:
     admin = market.admin()
     page = open_page("admin/sessions", admin)
+    page.once("dialog", lambda question: question.accept())
     for button, phase in (("Close the market", "closed"), ("Open the market", "continuous")):
         page.get_by_role("button", name=button).click()
         expect(page.locator("#result")).to_have_text("Done")

@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 from tests.api.web.conftest import COPPER, PASSWORD, call, order
 from tests.api.web.terminal import market as market
 from tests.api.web.test_layout import PHONE
+from tests.api.web.test_trading import go
 
 pytestmark = pytest.mark.integration
 
@@ -55,8 +56,45 @@ def test_the_ticket_warns_before_a_critical_order_and_the_overview_then_names_it
     call(admin, "POST", "/admin/users", username="clerk", password=PASSWORD, roles=["Settlement"])
     page = open_page("admin/settlement", market.login("clerk"))
     expect(page.get_by_role("region", name="Largest changes").get_by_role("link")).to_have_text([account, theirs])
-    denied = {record["action"] for record in call(admin, "GET", "/admin/audit/logs?result=FAILED")["logs"]}
-    assert denied <= {"/ws subscribe"}  # no REST request; the clerk may not follow conditional orders
+    for closed in ("users", "nodes", "sessions"):
+        go(page, f"admin/{closed}")
+        expect(page.locator("main .page")).to_have_text("AdministrationYour roles do not allow this page.")
+    assert call(admin, "GET", "/admin/audit/logs?result=FAILED")["logs"] == []
+
+
+def test_a_stop_cancels_what_a_freeze_leaves(open_page, market):
+    admin, (_, trader, account), (_, other, theirs) = market.admin(), market.trader(), market.trader()
+    order(other, theirs, "SELL", 2, 70_000)
+    order(trader, account, "BUY", 2, 70_000)
+    order(trader, account, "SELL", 1, 71_000, offset="CLOSETODAY")
+    stop_loss = {"direction": "SELL", "offset": "CLOSETODAY", "condition_type": "STOP_LOSS", "trigger_price": 69_000}
+    call(trader, "POST", "/api/order/conditional", account_id=account, instrument_id=COPPER, volume=1, **stop_loss)
+    page = open_page(f"admin/users/{call(trader, 'GET', '/api/auth/me')['user_id']}", admin)
+
+    def alive():
+        found = call(admin, "POST", "/admin/corrections/cancel", account_id=account, reason="count", dry_run=True)
+        return len(found["order_ids"]), len(found["conditional_order_ids"])
+
+    page.get_by_role("button", name="Freeze", exact=True).click()
+    expect(page.locator("main")).to_contain_text("This user is frozen, but not stopped.")
+    assert alive() == (1, 1)
+    page.once("dialog", lambda question: question.accept())
+    page.get_by_role("button", name="Stop", exact=True).click()
+    expect(page.locator(".pairs").first).to_contain_text("Statusstopped")
+    assert alive() == (0, 0)
+    page.get_by_role("button", name="Unfreeze").click()
+    expect(page.locator(".pairs").first).to_contain_text("Statusactive")
+
+
+def test_a_first_deposit_that_a_freeze_forbids_opens_no_account(open_page, market):
+    admin, (_, trader, account) = market.admin(), market.trader()
+    user = f"/admin/users/{call(trader, 'GET', '/api/auth/me')['user_id']}"
+    call(admin, "POST", f"/admin/accounts/{account}/freeze", freeze_type="full", reason="review")
+    page = open_page(user.removeprefix("/"), admin)
+    page.locator("[name=init_cash]").fill("100")
+    page.locator("[name=init_cash]").press("Enter")
+    expect(page.get_by_role("alert")).to_contain_text("frozen")
+    assert call(admin, "GET", user)["accounts"] == [account]
 
 
 def test_the_price_list_starts_with_held_contracts_and_keeps_typed_prices_across_pages(open_page, market):

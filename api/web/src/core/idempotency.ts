@@ -36,7 +36,9 @@ function confirmNewRequest(same: Attempt | undefined, isRelated: (attempt: Attem
   for (const attempt of doubtful()) storeAttempt({ ...attempt, isDismissed: true })
 }
 
-const requestChecksum = (path: string, body: object) => checksumOf([user.peek(), path, body])
+/** A retry may follow a newer preview, so the preview's token does not count. */
+const requestChecksum = (path: string, body: object) =>
+  checksumOf([user.peek(), path, { ...body, preview_token: undefined }])
 
 /** Return true if this browser has sent a request, and lacks its response. */
 export const isUnanswered = (path: string, body: object): boolean =>

@@ -359,6 +359,8 @@ export function start(): void {
     if (connection.value === 'lost' || connection.value === 'elsewhere') mayHaveMissed = true
   })
   watchHeldInstruments()
+  const seesOrders = computed(() => hasPermission('ViewOwnOrders', 'ViewAllOrders')) // a denied request would be audited
+  effect(() => (seesOrders.value ? untracked(() => subscribe({ channels: ['conditional'] })) : undefined))
   let unsubscribe = () => {}
   effect(() => {
     const known = token.value
@@ -371,7 +373,7 @@ export function start(): void {
       }
       connect()
       unsubscribe()
-      unsubscribe = subscribe({ channels: ['announcements', 'conditional', 'notices'] }, () => {
+      unsubscribe = subscribe({ channels: ['announcements', 'notices'] }, () => {
         if (mayHaveMissed) void queueLoad()
       })
       void reload()

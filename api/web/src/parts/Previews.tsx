@@ -8,6 +8,7 @@ import { useQuery } from '../core/queries'
 import { href } from '../core/route'
 import { call } from '../core/session'
 import { t, type Word } from '../core/words'
+import { confirming, ConsequenceList, isOutdated } from '../pages/admin/Consequences'
 import { mayCloseMarket } from '../pages/admin/marketControl'
 import { personColumn } from '../pages/admin/People'
 import { moneyColumn, profitColumn } from './columns'
@@ -75,23 +76,35 @@ function Effects({
   )
 }
 
-/** The effect of settling now. It visits every account, so it reloads only on request or when `inputs` change. */
-export function SettlementPreview({ inputs }: { inputs: string }) {
-  const [{ preview, error }, set] = useState<{ preview?: Preview; error: string }>({ error: '' })
+interface SettlementForecast {
+  preview?: Preview
+  lastShown?: Preview // the user confirms this one, even while the next one loads
+  error: string
+  reload: () => void
+}
+
+/** Preview settling now. That visits every account, so it reloads only on request or when `inputs` change. */
+export function useSettlementPreview(inputs: string | undefined): SettlementForecast {
+  const [found, set] = useState<Omit<SettlementForecast, 'reload'>>({ error: '' })
   const [requested, request] = useState(0)
   useEffect(() => {
+    if (!inputs) return
     let current = true
-    set({ error: '' })
+    set(({ lastShown }) => ({ lastShown, error: '' }))
     call<Preview>('POST', '/admin/settlement/preview', {}).then(
-      (preview) => current && set({ preview, error: '' }),
-      (failure: Error) => current && set({ error: failure.message }),
+      (preview) => current && set({ preview, lastShown: preview, error: '' }),
+      (failure: Error) => current && set(({ lastShown }) => ({ lastShown, error: failure.message })),
     )
     return () => {
       current = false
     }
   }, [inputs, requested])
+  return { ...found, reload: () => request((count) => count + 1) }
+}
+
+export function SettlementPreview({ preview, error, reload }: SettlementForecast) {
   return (
-    <Panel title="preview" tools={<Button label="refreshPreview" onClick={() => request(requested + 1)} />}>
+    <Panel title="preview" tools={<Button label="refreshPreview" onClick={reload} />}>
       {!preview ? (
         <Loading error={error} />
       ) : (
@@ -101,7 +114,6 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
             of={[
               ['nextDay', preview.next_trading_day],
               ['withPositions', preview.accounts_total],
-              ['wouldLiquidate', preview.liquidations_total, preview.liquidations_total ? 'wrong' : ''],
               [
                 'wouldExpire',
                 preview.prices
@@ -111,6 +123,7 @@ export function SettlementPreview({ inputs }: { inputs: string }) {
               ],
             ]}
           />
+          <ConsequenceList preview={preview} isAgain={false} />
           <Effects prices name="wouldLiquidate" rows={preview.liquidations} total={preview.liquidations_total} />
           <Effects prices name="largestChanges" rows={preview.accounts} total={preview.accounts_total} />
         </>
@@ -142,33 +155,32 @@ function MonthChanges({ rows, label }: { rows: MonthChange[]; label: (name: stri
   )
 }
 
-/** Return what a user agrees to: the old and new values, and whether anybody is liquidated. */
-const effectOf = ({ changes, month_changes, liquidations_total }: ChangePreview) =>
-  JSON.stringify([changes, month_changes, liquidations_total > 0])
+type SendChange = <T>(path: string, change: object) => Promise<T | undefined>
 
 /**
- * Return a dialog to render, and a function that previews a change in it and asks the user to confirm.
- * That function resolves to false if nothing would change, and throws Declined if the user declines.
- * If the change would do something else by then, it asks again. With `byMonth`, the dialog names the months that change.
+ * Return a dialog to render, and a function that previews a change in it, asks the user, and makes the change.
+ * That function resolves to undefined if nothing would change, and throws Declined if the user declines.
+ * If the change would do more by then, it asks again. With `byMonth`, the dialog names the months that change.
  */
-export function useChangeConfirmation(
+export function useConfirmedChange(
   subject: string,
   labels: Record<string, Word>,
   { byMonth = false } = {},
-): [VNode | undefined, (path: string, change: object) => Promise<boolean>] {
+): [VNode | undefined, SendChange] {
   const [open, set] = useState<{ preview: ChangePreview; isAgain: boolean; answer: (confirmed: boolean) => void }>()
-  const confirm = async (path: string, change: object) => {
-    let confirmed = ''
-    for (;;) {
+  const send = async <T,>(path: string, change: object) => {
+    for (let isAgain = false; ; isAgain = true) {
       const preview = await call<ChangePreview>('POST', `${path}/preview`, change)
-      if (!preview.changes.length && !preview.month_changes?.length) return false
-      if (effectOf(preview) === confirmed) return true
-      const isAgain = confirmed !== ''
+      if (!preview.changes.length && !preview.month_changes?.length) return undefined
       if (!(await new Promise<boolean>((answer) => set({ preview, isAgain, answer })))) throw new Declined()
-      confirmed = effectOf(preview)
+      try {
+        return await call<T>('PUT', path, { ...change, ...confirming(preview) })
+      } catch (error) {
+        if (!isOutdated(error)) throw error
+      }
     }
   }
-  if (!open) return [undefined, confirm]
+  if (!open) return [undefined, send]
   const { preview } = open
   const close = (confirmed: boolean) => {
     set(undefined)
@@ -187,7 +199,7 @@ export function useChangeConfirmation(
       <h2>
         {t('confirmChange')} · {subject}
       </h2>
-      {open.isAgain && <p role="alert">{t('previewChanged')}</p>}
+      <ConsequenceList preview={preview} isAgain={open.isAgain} />
       {preview.warning && (
         <p class="high" role="note">
           {preview.warning}
@@ -201,8 +213,6 @@ export function useChangeConfirmation(
       <Pairs
         of={[
           ['levelChanges', preview.accounts_total],
-          ['wouldLiquidate', preview.liquidations_total, preview.liquidations_total ? 'wrong' : ''],
-          ['ordersOutsideLimits', preview.orders_outside_limits],
           ['overPositionLimit', preview.accounts_over_position_limit],
         ]}
       />
@@ -217,5 +227,5 @@ export function useChangeConfirmation(
       </div>
     </dialog>
   )
-  return [dialog, confirm]
+  return [dialog, send]
 }

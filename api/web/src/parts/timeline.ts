@@ -75,6 +75,7 @@ export class Timeline {
 
   record(seen: Poll[]): void {
     const now = Math.max(0, ...seen.filter((one) => one.status).map((one) => one.at)) || Date.now() // a timeout must not delay the sample
+    for (const member of seen.flatMap((one) => one.status?.members ?? [])) this.names.set(member.api_url, member.name)
     for (const { url, status } of seen) {
       if (status) this.names.set(url, status.node)
       const name = this.names.get(url) ?? url

@@ -195,8 +195,9 @@ function ClosedMarket({ contest }: { contest: Contest }) {
         type="button"
         onClick={() =>
           runAction(async () => {
-            await openMarket()
+            const result = await openMarket()
             reload()
+            return result
           })
         }
       >

@@ -1,6 +1,6 @@
 /** Corrections of an administrator's mistakes. Each is previewed first, and made only after a confirmation. */
 import type { ComponentChildren } from 'preact'
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import type {
   CashAdjusted,
   LiquidationCalledOff,
@@ -12,6 +12,7 @@ import type {
 import { exactMoney, money, signed } from '../../core/format'
 import { callOnce } from '../../core/idempotency'
 import { pay } from '../../core/payments'
+import { Declined } from '../../core/questions'
 import { filter, route } from '../../core/route'
 import { call } from '../../core/session'
 import { hasPermission, priceIn } from '../../core/state'
@@ -20,6 +21,7 @@ import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { AccountPicker } from './AccountPicker'
+import { confirming, ConsequenceList, isOutdated, type Preview } from './Consequences'
 import { Person } from './People'
 
 /** A correction: its route is `/admin/corrections/<path>`, and `show` renders its preview and its result. */
@@ -229,7 +231,7 @@ export default function Corrections() {
   )
 }
 
-interface Outcome {
+interface Outcome extends Preview {
   repeated: boolean
   warning?: string
 }
@@ -243,30 +245,49 @@ function prefilled(field: Field): Field {
 
 /** The form and its preview. Editing the form discards the preview, so only what was previewed can be confirmed. */
 function Correction({ kind }: { kind: Kind }) {
-  const [shown, setShown] = useState<{ body: Values; result: Outcome; done: boolean }>()
+  const [shown, setShown] = useState<{ body: Values; result: Outcome; done: boolean; isAgain: boolean }>()
   const path = `/admin/corrections/${kind.path}`
   const bodyOf = (values: Values) => kind.body?.(values) ?? values
-  const preview = async (values: Values) => {
+  const edits = useRef(0)
+  const discard = () => {
+    edits.current++
     setShown(undefined)
+  }
+  const preview = async (values: Values, isAgain = false) => {
+    const edit = edits.current
     const result = await call<Outcome>('POST', path, bodyOf({ ...values, dry_run: true }))
-    setShown({ body: { ...values, ...kind.pinned?.(result as never) }, result, done: false })
+    if (edit === edits.current)
+      setShown({ body: { ...values, ...kind.pinned?.(result as never) }, result, done: false, isAgain })
     return ''
   }
-  const confirm = async () => {
-    const body = bodyOf(shown!.body)
+  const submit = async (condition: object) => {
+    const body = { ...bodyOf(shown!.body), ...condition }
     const result = await (kind.send?.(path, body, shown!.result as never) ?? callOnce<Outcome>(path, body))
     setShown({ ...shown!, result, done: true })
   }
+  const confirm = async () => {
+    try {
+      await submit(confirming(shown!.result))
+    } catch (error) {
+      if (!isOutdated(error)) throw error
+      await preview(shown!.body, true)
+      throw new Declined('') // the form stays ready for another confirmation
+    }
+  }
+  const cancelsAll = kind.path === 'cancel' && !shown?.body.order_id
   return (
     <div class="panels">
       <Panel title={kind.title}>
         <p class="dim">{t(kind.about)}</p>
-        <div onInput={() => setShown(undefined)}>
+        <div onInput={discard}>
           <Form
             keep
             action="preview"
             fields={[...kind.fields.map(prefilled), { name: 'reason', label: 'reason', hint: t('reasonIsShown') }]}
-            send={preview}
+            send={(values) => {
+              discard()
+              return preview(values)
+            }}
           />
         </div>
       </Panel>
@@ -277,6 +298,7 @@ function Correction({ kind }: { kind: Kind }) {
       )}
       {shown && !shown.result.repeated && (
         <Panel title={shown.done ? 'done' : 'preview'} wide>
+          <ConsequenceList preview={shown.result} isAgain={shown.isAgain} />
           {kind.show(shown.result as never)}
           {shown.result.warning && (
             <p class="high" role="alert">
@@ -288,6 +310,11 @@ function Correction({ kind }: { kind: Kind }) {
           ) : (
             <Form action="confirmCorrection" fields={[]} send={confirm}>
               <p class="dim">{t('previewChangesNothing')}</p>
+            </Form>
+          )}
+          {!shown.done && cancelsAll && (
+            <Form action="cancelAllAndNew" fields={[]} send={() => submit({})}>
+              <p class="dim">{t('aboutCancelAllAndNew')}</p>
             </Form>
           )}
         </Panel>

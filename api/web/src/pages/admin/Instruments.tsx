@@ -10,7 +10,7 @@ import { t, type Word } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
-import { useChangeConfirmation } from '../../parts/Previews'
+import { useConfirmedChange } from '../../parts/Previews'
 import { badgeColumn, toneOfStatus } from './Badge'
 import { RecordForm, type Edit } from './RecordForm'
 
@@ -67,7 +67,9 @@ const termFields = (terms: readonly (typeof TERMS)[number][], row?: InstrumentRo
 const readInstrument = (id: string) => call<InstrumentRow>('GET', `/admin/instrument/${id}`)
 
 /** Describe the result of a change, with the server's warning. */
-function outcome({ cancelled_orders, warning }: Partial<ProductChange>): string {
+function outcome(result: Partial<ProductChange> | undefined): string {
+  if (!result) return t('nothingChanged')
+  const { cancelled_orders, warning } = result
   const cancelled = cancelled_orders?.length ? t('cancelledCount', cancelled_orders.length) : ''
   return [t('done'), cancelled, warning].filter(Boolean).join('; ')
 }
@@ -157,18 +159,14 @@ function Product({ id }: { id: string }) {
   const { data: product, error, refetch } = useQuery<ProductRow>(path, 5_000)
   const months = useQuery<{ instruments: InstrumentRow[] }>(`/admin/instruments?product=${id}&live=true`, 5_000)
   const main = months.data?.instruments.find((one) => one.instrument_id === product?.main_instrument_id)
-  const [dialog, confirmChange] = useChangeConfirmation(id, LABELS, { byMonth: true })
+  const [dialog, sendChange] = useConfirmedChange(id, LABELS, { byMonth: true })
   if (!product || !main) return <LoadingPage title="instruments" error={error || months.error} />
-  const send = async (method: 'PUT' | 'POST', to: string, body: object) => {
-    const result = await call<ProductChange>(method, to, body)
+  const report = (result: ProductChange | undefined) => {
     refetch()
     months.refetch()
     return outcome(result)
   }
-  const saveTerms = async (edit: Edit<InstrumentRow>) => {
-    const body = editedTerms(edit)
-    return (await confirmChange(path, body)) ? send('PUT', path, body) : t('nothingChanged')
-  }
+  const saveTerms = async (edit: Edit<InstrumentRow>) => report(await sendChange(path, editedTerms(edit)))
   return (
     <Page title="instruments" about={`${product.product_id} ${instrumentName(product)}`}>
       <Pairs
@@ -200,7 +198,7 @@ function Product({ id }: { id: string }) {
         <Panel title="status">
           <Form
             action="update"
-            send={(values) => send('POST', `${path}/status`, values)}
+            send={async (values) => report(await call('POST', `${path}/status`, values))}
             fields={[
               {
                 name: 'status',
@@ -317,6 +315,17 @@ function One({ id }: { id: string }) {
             ]}
           />
         </Panel>
+        <Panel title="priceBand">
+          <p class="dim">{t('aboutPriceBand')}</p>
+          <Form
+            action="save"
+            send={async (values) => {
+              await call('PUT', `/admin/instrument/${id}/price-band`, values)
+              refetch()
+            }}
+            fields={[{ name: 'price_band_rate', label: 'priceBand', type: 'number', value: one.price_band_rate ?? 0 }]}
+          />
+        </Panel>
         <Panel title="delist">
           <p class="dim">{one.holders ? t('cannotDelist', one.holders) : t('aboutDelist')}</p>
           <Form
@@ -339,15 +348,11 @@ const contractFields = (row: InstrumentRow): Field[] => [
   ...termFields(TERMS, row),
 ]
 
-/** Contract terms form. The exchange rejects the change if the contract has changed since its preview. */
 function Terms({ now, refetch }: { now: InstrumentRow; refetch: () => void }) {
   const id = now.instrument_id
-  const [dialog, confirmChange] = useChangeConfirmation(id, LABELS)
+  const [dialog, sendChange] = useConfirmedChange(id, LABELS)
   const save = async (edit: Edit<InstrumentRow>) => {
-    const path = `/admin/instrument/${id}`
-    const body = { ...editedTerms(edit), expected_version: edit.current.version }
-    if (!(await confirmChange(path, body))) return t('nothingChanged')
-    const result = await call<Partial<ProductChange>>('PUT', path, body)
+    const result = await sendChange<Partial<ProductChange>>(`/admin/instrument/${id}`, editedTerms(edit))
     refetch()
     return outcome(result)
   }

@@ -1,7 +1,9 @@
 /** The switch that halts all trading, and the notice of a halt. */
+import { useEffect, useState } from 'preact/hooks'
 import type { MarketHalt } from '../../core/api'
 import { formatTime } from '../../core/format'
 import { useQuery } from '../../core/queries'
+import { showResult } from '../../core/results'
 import { href } from '../../core/route'
 import { call } from '../../core/session'
 import { t } from '../../core/words'
@@ -31,6 +33,14 @@ export function HaltNotice() {
 /** Each form has its own panel, so that a second click on one never reaches the other. */
 export function HaltSwitch({ changed }: { changed: () => void }) {
   const { data: halt, refetch } = useQuery<MarketHalt>(HALT, POLL_MS)
+  const [endedHalts, setEndedHalts] = useState(0) // the messages about a halt end with it
+  useEffect(() => {
+    if (!halt?.halted) return
+    return () => {
+      setEndedHalts((count) => count + 1)
+      showResult('')
+    }
+  }, [halt?.halted])
   const sendTo = (path: string, given?: object) => async (values: Values) => {
     await call('POST', path, { ...values, ...given }).finally(refetch)
     changed()
@@ -40,6 +50,7 @@ export function HaltSwitch({ changed }: { changed: () => void }) {
       <Panel title="haltTrading">
         <p class="dim">{t('aboutHaltTrading')}</p>
         <Form
+          key={endedHalts}
           action="haltTrading"
           send={sendTo(HALT)}
           fields={[

@@ -12,7 +12,7 @@ import { moneyColumn, profitColumn } from '../../parts/columns'
 import { Form, type Field } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel } from '../../parts/Layout'
 import { List, type Column } from '../../parts/List'
-import { useChangeConfirmation } from '../../parts/Previews'
+import { useConfirmedChange } from '../../parts/Previews'
 import { AccountPicker, isWholeAccountId } from './AccountPicker'
 import { badgeColumn } from './Badge'
 import { Debtors, Fund, useFund } from './Fund'
@@ -62,11 +62,11 @@ export default function Risk() {
   })
   const { data: rules, refetch } = useQuery<RiskParameters>(RULES, 5_000)
   const { data: fund, error: fundError, refetch: refetchFund } = useFund(5_000)
-  const [dialog, confirmChange] = useChangeConfirmation(t('riskRules'), NAMES)
+  const [dialog, sendChange] = useConfirmedChange(t('riskRules'), NAMES)
   const saveRules = async ({ changes }: Edit<RiskParameters>) => {
-    if (!(await confirmChange(RULES, changes))) return t('nothingChanged')
-    await call('PUT', RULES, changes)
+    const result = await sendChange(RULES, changes)
     refetch()
+    return result ? t('done') : t('nothingChanged')
   }
   const contestColumn: Column<RiskRow> = {
     title: 'contest',

@@ -98,11 +98,12 @@ export default function Sessions() {
     return [changed.length ? changed.join(', ') : t('nothingChanged'), ...warnings].join(' · ')
   }
   const { listed, reload } = useInstruments()
-  const turn = (change: () => Promise<unknown>) => () =>
+  const turn = (change: () => Promise<string>) => () =>
     runAction(async () => {
-      await change()
+      const result = await change()
       refetch()
       reload()
+      return result
     })
   const names = [...new Set(day?.calendars.flatMap((one) => [one.exchange_id, one.calendar_id]) ?? [])]
   return (

@@ -14,7 +14,8 @@ import { Form } from '../../parts/Form'
 import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { AffectedClasses } from '../contests/Neighbours'
-import { OverdueSettlement, SettlementPreview } from '../../parts/Previews'
+import { OverdueSettlement, SettlementPreview, useSettlementPreview } from '../../parts/Previews'
+import { isOutdated } from './Consequences'
 import { hasSessionsLeft, mayCloseMarket, startSettlement } from './marketControl'
 
 const PRICES_PER_PAGE = 15
@@ -61,17 +62,25 @@ export default function Settlement() {
     refetch()
     return `${instrument_id}: ${wanted}`
   }
+  const isInSession = !!session?.calendars.some((one) => one.phase !== 'closed')
+  const forecast = useSettlementPreview(
+    trading_day ? JSON.stringify([trading_day, isInSession, now.prices.map((one) => one.settlement_price)]) : undefined,
+  )
   const execute = async () => {
     const unsaved = now!.prices.map((one) => one.instrument_id).filter((id) => typed[id]?.trim())
     if (unsaved.length) throw new Error(t('unsavedPrices', unsaved.join(', ')))
     const day = now!.trading_day!
-    const result = await startSettlement(day)
+    const result = await startSettlement(day, forecast.lastShown).catch((failure: unknown) => {
+      if (!isOutdated(failure)) throw failure
+      refetch()
+      forecast.reload()
+      throw new Error(t('notSettled'))
+    })
     follow(day)
     refetch()
     past.refetch()
     return `${day}: ${t(result.status as Word)}`
   }
-  const isInSession = !!session?.calendars.some((one) => one.phase !== 'closed')
   const missing = now?.prices.filter((one) => one.needed) ?? []
   return (
     <Page title="settlement" about={`${t('tradingDay')} ${now?.trading_day ?? '–'}`}>
@@ -100,9 +109,7 @@ export default function Settlement() {
       )}
       {now?.trading_day && (
         <div class="beside">
-          <SettlementPreview
-            inputs={JSON.stringify([now.trading_day, isInSession, now.prices.map((one) => one.settlement_price)])}
-          />
+          <SettlementPreview {...forecast} />
           <Panel title="execute">
             <p class={missing.length ? 'wrong' : 'dim'}>
               {missing.length

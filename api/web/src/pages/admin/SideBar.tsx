@@ -3,6 +3,7 @@ import type { ComponentType } from 'preact'
 import { route } from '../../core/route'
 import { t } from '../../core/words'
 import { consoleGroups } from '../../parts/consolePages'
+import { Page } from '../../parts/Layout'
 
 const ICONS: Record<string, string> = {
   overview: 'M3 3h6v8H3zM12 3h5v4h-5zM12 10h5v7h-5zM3 14h6v3H3z',
@@ -42,12 +43,20 @@ function SideBar() {
   )
 }
 
-type Page = ComponentType<{ path: string[] }>
+const NotAllowed = () => (
+  <Page title="administration">
+    <p role="alert">{t('pageNotAllowed')}</p>
+  </Page>
+)
+
+type PageComponent = ComponentType<{ path: string[] }>
 
 /** Return one component for all of the console's routes, so that the side bar keeps the focus between them. */
-export function withSideBar(pages: Record<string, Page>): Record<string, Page> {
-  const Console: Page = ({ path }) => {
-    const Current = pages[route.value.path.slice(0, 2).join('/')]
+export function withSideBar(pages: Record<string, PageComponent>): Record<string, PageComponent> {
+  const Console: PageComponent = ({ path }) => {
+    const here = route.value.path.slice(0, 2).join('/')
+    const isAllowed = consoleGroups().some((group) => group.pages.some(([address]) => address === here))
+    const Current = isAllowed ? pages[here] : NotAllowed
     return (
       <div class="console">
         <SideBar />

@@ -1,4 +1,4 @@
-/** User administration: roles, freezes and password resets. */
+/** User administration: roles, freezes, stops and password resets. */
 import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
 import { callOnce } from '../../core/idempotency'
@@ -16,6 +16,7 @@ import { badgeColumn, toneOfStatus } from './Badge'
 import { FixSessions } from './FixSessions'
 import { IssuedKeys } from './IssuedKeys'
 import { RecordForm, type Edit } from './RecordForm'
+import { statusOf, UserAccess } from './UserAccess'
 
 const ROLES = ['Admin', 'RiskManager', 'Settlement', 'Trader', 'Analyst', 'ReadOnly'] as const
 const roleFields = (has: readonly string[]): Field[] =>
@@ -68,7 +69,7 @@ function All() {
             { title: 'personName', of: (o) => o.real_name },
             { title: 'userId', of: (o) => o.user_id, tone: () => 'dim', rank: 2 },
             { title: 'roles', rank: 2, of: (o) => o.roles.map((one) => t(one as Word)).join(', ') },
-            badgeColumn('status', (o) => t(o.status as Word), toneOfStatus),
+            badgeColumn('status', statusOf, toneOfStatus),
             { title: 'accounts', of: (o) => o.accounts.length, rank: 2 },
             {
               title: 'registered',
@@ -105,10 +106,17 @@ function One({ id }: { id: string }) {
   const [changes, setChanges] = useState(0) // each may revoke sessions or keys, so their lists load again
   if (!user) return <LoadingPage title="users" error={error} />
   const send = (path: string) => async (body: object, proof: Values) => {
-    const done = await call<{ suspended_keys?: number }>('POST', `/admin/users/${id}/${path}`, { ...body, ...proof })
+    const done = await call<{ suspended_keys?: number; orders_left?: number }>('POST', `/admin/users/${id}/${path}`, {
+      ...body,
+      ...proof,
+    })
     setChanges(changes + 1)
     refetch()
-    return done.suspended_keys ? t('keysSuspended', done.suspended_keys) : undefined
+    const notes = [
+      done.suspended_keys && t('keysSuspended', done.suspended_keys),
+      done.orders_left && t('ordersLeft', done.orders_left),
+    ]
+    return notes.filter(Boolean).join(' ') || undefined
   }
   const saveRoles = ({ changes: ticked, current, proof }: Edit<UserRow>) =>
     send('roles')({ roles: ROLES.filter((role) => ticked[role] ?? current.roles.includes(role)) }, proof)
@@ -118,7 +126,7 @@ function One({ id }: { id: string }) {
       <Pairs
         of={[
           ['userId', user.user_id],
-          ['status', t(user.status as Word), frozen ? 'wrong' : ''],
+          ['status', statusOf(user), frozen ? 'wrong' : ''],
           ['reason', user.status_reason],
           ['name', user.real_name],
           ['phone', user.phone],
@@ -137,6 +145,7 @@ function One({ id }: { id: string }) {
       />
       {user.status !== 'deleted' && (
         <div class="panels">
+          <UserAccess user={user} send={send} />
           <Panel title="openAccount">
             <Form
               action="openAccount"
@@ -153,13 +162,6 @@ function One({ id }: { id: string }) {
               fields={({ roles }) => roleFields(roles)}
               read={() => call<UserRow>('GET', `/admin/users/${id}`)}
               save={saveRoles}
-            />
-          </Panel>
-          <Panel title={frozen ? 'unfreeze' : 'freeze'}>
-            <Form
-              action={frozen ? 'unfreeze' : 'freeze'}
-              send={send(frozen ? 'unfreeze' : 'freeze')}
-              fields={[{ name: 'reason', label: 'reason', optional: true }]}
             />
           </Panel>
           <Panel title="resetPassword">

@@ -3,13 +3,22 @@ import type { Instrument, Settlement, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { call } from '../../core/session'
 import { hasPermission } from '../../core/state'
+import { t } from '../../core/words'
+import { confirming, type Preview } from './Consequences'
 
 const POLL_MS = 300
 
 /** Start continuous trading. This ends neither a suspension nor a halt. */
-export const openMarket = () => call('POST', '/admin/market/open')
+export async function openMarket(): Promise<string> {
+  const { warning } = await call<{ warning?: string | null }>('POST', '/admin/market/open')
+  return t(warning ? 'openedDuringHalt' : 'done')
+}
 
-export const closeMarket = () => call('POST', '/admin/market/close')
+export async function closeMarket(): Promise<string> {
+  if (!confirm(t('confirmCloseMarket'))) return t('declined')
+  await call('POST', '/admin/market/close')
+  return t('done')
+}
 
 /** Return true if a calendar has a session left today, which would block the settlement. */
 export const hasSessionsLeft = ({ calendars }: TradingDay): boolean =>
@@ -18,12 +27,12 @@ export const hasSessionsLeft = ({ calendars }: TradingDay): boolean =>
 export const mayCloseMarket = (): boolean => hasPermission('SuspendResumeInstrument')
 
 /** Start the settlement of a day, ending its remaining sessions first if the user may do that. */
-export async function startSettlement(trading_day: string): Promise<Settlement> {
+export async function startSettlement(trading_day: string, preview?: Preview): Promise<Settlement> {
   const now = await call<TradingDay>('GET', '/admin/session')
   if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket())
     for (const exchange of new Set(now.calendars.map((calendar) => calendar.exchange_id)))
       await call('POST', `/admin/session/${exchange}`, { phase: 'closed' })
-  return call<Settlement>('POST', '/admin/settlement/execute', { trading_day })
+  return call<Settlement>('POST', '/admin/settlement/execute', { trading_day, ...confirming(preview) })
 }
 
 /** Settle a day and wait for the end. */

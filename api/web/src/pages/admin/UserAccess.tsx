@@ -1,0 +1,47 @@
+/** The panels that freeze, stop and release a user. Each has its own, so that a second click never reaches another. */
+import type { UserRow } from '../../core/api'
+import { formatTime } from '../../core/format'
+import { confirmOrStop } from '../../core/questions'
+import { t, type Word } from '../../core/words'
+import { Form, type Field, type Values } from '../../parts/Form'
+import { Panel } from '../../parts/Layout'
+
+const REASON: Field[] = [{ name: 'reason', label: 'reason', optional: true }]
+
+/** The API gives a stopped user the status `frozen`. */
+export const statusOf = (user: UserRow): string => t(user.stopped ? 'userStopped' : (user.status as Word))
+
+interface Props {
+  user: UserRow
+  send: (path: string) => (body: object, proof: Values) => Promise<string | undefined>
+}
+
+export function UserAccess({ user, send }: Props) {
+  const isFrozen = user.status === 'frozen'
+  const stop = (values: Values, proof: Values) => {
+    confirmOrStop(t('confirmStopUser', user.username))
+    return send('stop')(values, proof)
+  }
+  return (
+    <>
+      <Panel title={isFrozen ? 'unfreeze' : 'freeze'}>
+        {isFrozen && <p class="wrong">{t(user.stopped ? 'stopInForce' : 'freezeInForce')}</p>}
+        <p class="dim">{t(user.stopped ? 'aboutEndingStop' : 'aboutFreezeUser')}</p>
+        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={send(isFrozen ? 'unfreeze' : 'freeze')} fields={REASON} />
+      </Panel>
+      <Panel title="stopUser">
+        <p class="dim">{t('aboutStopUser')}</p>
+        <Form action="stopUser" send={stop} fields={REASON} />
+      </Panel>
+      {user.login_failures > 0 && (
+        <Panel title="unlockLogin">
+          {!!user.blocked_until_ns && (
+            <p class="high">{t('loginBlockedUntil', formatTime(user.blocked_until_ns, 'moment'))}</p>
+          )}
+          <p class="dim">{t('aboutUnlockLogin')}</p>
+          <Form action="unlockLogin" send={send('lift-delays')} fields={[]} />
+        </Panel>
+      )}
+    </>
+  )
+}
