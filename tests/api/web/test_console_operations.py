@@ -48,13 +48,23 @@ def test_the_simulated_market_and_a_recording_leave_no_quotes(open_page, market,
     page = open_page("admin/simulation", admin)
     page.get_by_label("Days of history").fill("0")
     page.get_by_role("button", name="Start the market").click()
-    expect(terminal.locator(".book .bid").first).to_contain_text(re.compile(r"\d"))
+    expect(terminal.locator(".ladder")).to_contain_text(re.compile(r"\d{5}.*\d{5}.*\d{5}"))
+    assert bids()
     terminal.close()
     page.get_by_role("button", name="Stop and remove its quotes").click()
     expect(page.get_by_text("Not running.")).to_be_visible()
     assert bids() == []
 
-    play = ["market", "play", ticks.one_day(tmp_path), "--on", COPPER, "--paused", "--config", market.cluster.config.path]
+    play = [
+        "market",
+        "play",
+        ticks.one_day(tmp_path),
+        "--on",
+        COPPER,
+        "--paused",
+        "--config",
+        market.cluster.config.path,
+    ]
     environ = os.environ | {"QAEXCHANGE_TOKEN": token_of(admin)}
     subprocess.run([sys.executable, "-m", "node", *play], env=environ, check=True, capture_output=True)
     call(admin, "POST", "/admin/playback/step", seconds=70)
@@ -79,7 +89,7 @@ def test_a_fix_session_is_disconnected_and_deleted(open_page, market):
         expect(sessions.locator("tbody")).to_contain_text("desk QAEXCHANGEConnected")
         sessions.get_by_role("button", name="Update").click()
         expect(sessions.locator("tbody")).to_contain_text("Not connected")
-        assert b"\x0135=5\x01" in connection.makefile("rb").read()
+        assert connection.recv(4096) == b""
     sessions.locator("[name=action]").select_option("delete")
     sessions.get_by_role("button", name="Update").click()
     expect(sessions).to_have_count(0)

@@ -45,9 +45,9 @@ COMPOSED = {
         f"POST /admin/contests/<contest_id>/{action}": f"send('{action}'"
         for action in ("open", "finish", "finalize", "reset")
     },
-    "POST /admin/contests/<contest_id>/entrants/<user_id>/disqualify": "/disqualify",
-    "POST /admin/contests/<contest_id>/entrants/<user_id>/reinstate": "/reinstate",
-    "DELETE /admin/contests/<contest_id>/entrants/<user_id>": "call('DELETE', ",
+    "POST /admin/contests/<contest_id>/entrants/<user_id>/disqualify": "'disqualify' : 'reinstate'}`",
+    "POST /admin/contests/<contest_id>/entrants/<user_id>/reinstate": "'disqualify' : 'reinstate'}`",
+    "DELETE /admin/contests/<contest_id>/entrants/<user_id>": "call('DELETE', `${path}/${one.user_id}`)",
     "POST /admin/contests/<contest_id>/read-roster": "/read-roster",
     "POST /admin/contests/<contest_id>/import-entrants": "/import-entrants",
 }
