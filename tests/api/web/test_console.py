@@ -69,7 +69,7 @@ def test_a_stop_cancels_what_a_freeze_leaves(open_page, market):
     order(trader, account, "SELL", 1, 71_000, offset="CLOSETODAY")
     lot = {"account_id": account, "instrument_id": COPPER, "volume": 1, "direction": "SELL", "offset": "CLOSETODAY"}
     stop_loss = {"condition_type": "STOP_LOSS", "trigger_condition": "LE", "trigger_price": 69_000}
-    call(trader, "POST", "/api/order/conditional", **stop_loss, **lot)
+    call(trader, "POST", "/api/order/conditional", limit_price=68_000, **stop_loss, **lot)
     page = open_page(f"admin/users/{call(trader, 'GET', '/api/auth/me')['user_id']}", admin)
 
     def alive():

@@ -13,8 +13,8 @@ MANUAL = "\n".join(path.read_text("utf-8") for path in (ROOT / "docs").glob("*.m
 # The pages put these paths together. The value is the source text of the part that varies.
 COMPOSED = {
     "POST /admin/users/<user_id>/roles": "send('roles')",
-    "POST /admin/users/<user_id>/freeze": "send(isFrozen ? 'unfreeze' : 'freeze')",
-    "POST /admin/users/<user_id>/unfreeze": "send(isFrozen ? 'unfreeze' : 'freeze')",
+    "POST /admin/users/<user_id>/freeze": "send('freeze')",
+    "POST /admin/users/<user_id>/unfreeze": "send('unfreeze')",
     "POST /admin/users/<user_id>/stop": "send('stop')",
     "POST /admin/users/<user_id>/lift-delays": "send('lift-delays')",
     "POST /admin/users/<user_id>/end-second-factor": "send('end-second-factor')",

@@ -197,7 +197,7 @@ const TEXTS = {
     '新委托的成交价最多可偏离最新价多少。0.02 即 2%，0 表示不限制。',
     'How far from the last price a new order may trade. 0.02 is 2%, and 0 removes the band.',
   ],
-  pageNotAllowed: ['你的角色无权打开此页面。', 'Your roles do not allow this page.'],
+  pageNotAllowed: ['您的角色无权打开此页面。', 'Your roles do not allow this page.'],
   confirmCloseMarket: ['休市？所有合约将立即停止交易。', 'Close the market? All contracts stop trading at once.'],
   openedDuringHalt: [
     '全市场仍处于暂停状态，恢复交易后才能成交。',

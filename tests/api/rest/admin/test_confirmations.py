@@ -400,6 +400,7 @@ async def refill(office, rng):
         await office.node.apply(commands.AdjustCash(account_id, wanted - account.balance(), "refill"))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("seed", range(FIRST_SEED, LAST_SEED + 1))
 async def test_random_events_between_a_preview_and_its_confirmation(tmp_path, seed):
     rng = random.Random(seed)

@@ -1,4 +1,5 @@
 /** The panels that freeze, stop and release a user. Each has its own, so that a second click never reaches another. */
+import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
 import { formatTime } from '../../core/format'
 import { confirmOrStop } from '../../core/questions'
@@ -18,6 +19,11 @@ interface Props {
 
 export function UserAccess({ user, send }: Props) {
   const isFrozen = user.status === 'frozen'
+  const [releases, setReleases] = useState(0) // the result of a stop disappears when that stop ends
+  const unfreeze = (values: Values, proof: Values) => {
+    setReleases(releases + 1)
+    return send('unfreeze')(values, proof)
+  }
   const stop = (values: Values, proof: Values) => {
     confirmOrStop(t('confirmStopUser', user.username))
     return send('stop')(values, proof)
@@ -27,11 +33,11 @@ export function UserAccess({ user, send }: Props) {
       <Panel title={isFrozen ? 'unfreeze' : 'freeze'}>
         {isFrozen && <p class="wrong">{t(user.stopped ? 'stopInForce' : 'freezeInForce')}</p>}
         <p class="dim">{t(user.stopped ? 'aboutEndingStop' : 'aboutFreezeUser')}</p>
-        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={send(isFrozen ? 'unfreeze' : 'freeze')} fields={REASON} />
+        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={isFrozen ? unfreeze : send('freeze')} fields={REASON} />
       </Panel>
       <Panel title="stopUser">
         <p class="dim">{t('aboutStopUser')}</p>
-        <Form action="stopUser" send={stop} fields={REASON} />
+        <Form key={releases} action="stopUser" send={stop} fields={REASON} />
       </Panel>
       {user.login_failures > 0 && (
         <Panel title="unlockLogin">
