@@ -8,10 +8,11 @@ strategy follows are read, and only while they live.
 from __future__ import annotations
 
 import struct
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
-from operator import itemgetter, mul
+from math import sumprod
+from operator import itemgetter
 from typing import BinaryIO, Final
 
 from msgspec.structs import replace
@@ -24,6 +25,7 @@ from node.backtest.bar_steps import Steps
 from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS, START, PackedRows
 from node.backtest.costs import Costs
 from node.backtest.host import BacktestHost
+from node.backtest.idle_days import IdleDays
 from node.backtest.markets import Market
 from node.backtest.series_rolls import SeriesFeed, SeriesRolls
 from node.exchange.commands import Terms
@@ -79,6 +81,7 @@ class BarEngine(BacktestHost):
         self._sample_ns = 0
         # The last day's steps, with their player and instruments, while their last bars have yet to be delivered.
         self._unfinished: tuple[Steps, Iterator[None], Sequence[str]] | None = None
+        self._idle_days: IdleDays | None = None
         self._roll_due = False  # after the callbacks and stops of this open
         self.attach(strategy)
         for name in self.trader.watches.keys() & market.series:
@@ -87,18 +90,25 @@ class BarEngine(BacktestHost):
     def run(self, progress: Callable[[int, int], object] = lambda *_: None) -> None:
         machine, trader, days = self.machine, self.trader, self._index.days
         with trader.running():
-            for place, day in enumerate(days):
+            place = 0
+            while place < len(days):
+                idle_days = self._idle_days_from(place)
+                if idle_days:
+                    place = self._play_idle_days(idle_days, place)
+                day = days[place]
                 self._begin_day(day)
                 feeds = [feed for _, feed in sorted(self.feeds.items()) if feed.rows]
                 if not place:
                     self._start(min((feed.rows[0][OPENS] for feed in feeds), default=moment(day_number(day), 0)))
-                self._fills.drain()
+                if not idle_days:  # otherwise, the requests were sent at today's open
+                    self._fills.drain()
                 self._play(feeds)
                 self._gaps.note_idle_products(trader.products.values(), self.feeds, day)
                 if day in self._last_days:
                     self._deliver_last_bars(is_last_day=day == days[-1])
                 self._settle(day, days[place + 1] if day != days[-1] else day + 1)
                 progress(place, len(days))
+                place += 1
             self.late_orders += (order for order in trader.orders(None) if order.status == "Pending")
             trader.strategy.on_stop()
         self._series_rolls.name_months()
@@ -127,6 +137,29 @@ class BarEngine(BacktestHost):
             feed.due.extend(zip(series.ends[len(series.ends) - len(bars) :], bars, strict=True))
 
     # Days
+
+    def _idle_days_from(self, place: int) -> IdleDays | None:
+        """Return the shortcut for idle days, if it can begin with this one."""
+        trader = self.trader
+        if trader.reads_prices or trader.strategy.period != "1d" or len(self.feeds) != 1:
+            return None
+        if self._unlisted or len(self._known) < len(trader.watches) or self._series_rolls.today:
+            return None
+        (feed,) = self.feeds.values()
+        if not feed.watch.key or any(product.main is not feed.watch for product in trader.products.values()):
+            return None
+        if self._idle_days is None or self._idle_days.feed is not feed:
+            self._idle_days = IdleDays(self, self._fills, feed, self._volumes, self._last_days)
+        return self._idle_days if self._idle_days.can_begin(self._index.days[place]) else None
+
+    def _play_idle_days(self, idle_days: IdleDays, place: int) -> int:
+        days, steps = self._index.days, self._steps[idle_days.feed]
+        stop = bisect_right(days, steps[-1]) - 1 if steps else len(days)  # that day's settlement changes the terms
+        reached = idle_days.play(days, place, stop)
+        if reached > place:
+            self._sample_ns = self.settled_ns[-1] + MINUTE_NS
+        self._queue_bars(idle_days.feed)
+        return reached
 
     def _begin_day(self, day: int) -> None:
         trader = self.trader
@@ -353,7 +386,7 @@ class BarEngine(BacktestHost):
         rests = False  # an order may trade in the next step
         counted_fills = -1
         base = margin = 0
-        slopes: list[int] = []
+        slopes = [0] * len(feeds)
         trading = feeds
         for step, now_ns, ends_ns, closes in zip(range(last + 1), steps.opens, steps.ends, steps.closes(), strict=True):
             machine.time_ns = now_ns
@@ -379,13 +412,11 @@ class BarEngine(BacktestHost):
                 if counted_fills != len(self.fills):  # between two fills, the balance is linear in the prices
                     counted_fills = len(self.fills)
                     slopes = [feed.watch.position * feed.instrument.tick_value for feed in feeds]
-                    base = account.balance() - sum(
-                        map(mul, slopes, [feed.instrument.last_ticks for feed in feeds], strict=False)
-                    )
+                    base = account.balance() - sumprod(slopes, [feed.instrument.last_ticks for feed in feeds])
                     margin = account.margin
                 if must_close:
                     continue
-            balance = sum(map(mul, slopes, closes, strict=False), base)
+            balance = base + sumprod(slopes, closes)
             if balance <= margin:
                 self._close(ends_ns - EDGE_NS, steps.open(step))
                 waits = account.liquidating

@@ -5,10 +5,11 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import groupby, repeat
+from itertools import groupby, pairwise, repeat
 from operator import attrgetter, itemgetter, mul, truediv
 from typing import BinaryIO, Final
 
+from msgspec import Struct
 from msgspec.structs import astuple
 
 from node.backtest import bar_store
@@ -54,6 +55,15 @@ class _Money(dict[int, float]):
             self.clear()
         price = self[ticks] = self._unit * ticks / MONEY_SCALE
         return price
+
+
+class DailyBar(Struct, gc=False):
+    """A day that was recorded as one bar."""
+
+    day: StoredDay
+    row: Row
+    bar: Bar
+    settlement_ticks: int
 
 
 class Series:
@@ -118,13 +128,16 @@ class Series:
         terms = self._stored.contract_on(day.trading_day)
         if terms.tick_units != self._money.tick_units:
             self._money = _Money(terms.tick_units)
-        name, money, scale = self._stored.contract.instrument_id, self._money, float(MONEY_SCALE)
-        value = float(terms.tick_units) * terms.volume_multiple
-        bars = [
-            Bar(name, start_ns, money[first], money[high], money[low], money[close], lots, total * value / scale, held)
-            for _, _, start_ns, first, high, low, close, lots, total, held in rows
-        ]
+        bars = _bars_of(self._stored.contract.instrument_id, rows, self._money, terms.volume_multiple)
         return bars, [day.over_ns] * len(rows) if self._period == DAILY else list(map(_ends, rows))
+
+
+def _bars_of(name: str, rows: Sequence[Row], money: _Money, volume_multiple: int) -> list[Bar]:
+    value, scale = float(money.tick_units) * volume_multiple, float(MONEY_SCALE)
+    return [
+        Bar(name, start_ns, money[first], money[high], money[low], money[close], lots, total * value / scale, held)
+        for _, _, start_ns, first, high, low, close, lots, total, held in rows
+    ]
 
 
 def _merged(rows: Sequence[Row], period: int, day: StoredDay) -> list[Row]:
@@ -165,14 +178,15 @@ class BarFeed:
     def _carry_over(self, day: StoredDay) -> None:
         instrument = self.instrument
         instrument.pre_close_ticks = day.close or instrument.pre_close_ticks
-        price = day.settlement or self._settlement_named_later(day) or instrument.pre_close_ticks
+        price = self._settlement_in_files(self.place - 1) or instrument.pre_close_ticks
         instrument.last_ticks = instrument.pre_settlement_ticks = price
         self._lots, self._interest = self.rows[-1][VOLUME] if self.rows else 0, day.open_interest
 
-    def _settlement_named_later(self, day: StoredDay) -> int:
-        """Return the previous settlement price of the next day, unless the files lack a weekday in between."""
-        if self.place == len(self.days) or not (following := self.days[self.place]).pre_settlement:
-            return 0
+    def _settlement_in_files(self, place: int) -> int:
+        """Return a day's settlement price, or 0. The next day may name it, unless the files lack a weekday between."""
+        day = self.days[place]
+        if day.settlement or place + 1 == len(self.days) or not (following := self.days[place + 1]).pre_settlement:
+            return day.settlement
         if self._stored.contract_on(following.trading_day) != self._stored.contract_on(day.trading_day):
             return 0
         between = range(day_number(day.trading_day) + 1, day_number(following.trading_day))
@@ -216,6 +230,30 @@ class BarFeed:
         units = map(mul, rows.column(TURNOVER), repeat(float(instrument.tick_value)))
         turnovers = map(truediv, units, repeat(float(MONEY_SCALE)))
         return zip(*prices, rows.column(VOLUME), turnovers, rows.column(INTEREST), strict=True)
+
+    def daily_bars(self) -> Iterator[DailyBar]:
+        """Yield the coming days that have one daily bar, except the first day of a month or after a pause."""
+        stored = self._stored
+        first_days = {day for day, _ in stored.months}
+        places = [
+            place
+            for place, (before, day) in enumerate(pairwise(self.days), 1)
+            if place >= self.place and day.period == DAILY and day.rows == 1
+            if day.trading_day not in first_days and before.trading_day not in stored.pauses
+        ]
+        for terms, group in groupby(places, lambda place: stored.contract_on(self.days[place].trading_day)):
+            own = list(group)
+            rows = [bar_store.read_rows(self._file, self.days[place])[0] for place in own]
+            bars = _bars_of(stored.contract.instrument_id, rows, _Money(terms.tick_units), terms.volume_multiple)
+            for place, row, bar in zip(own, rows, bars, strict=True):
+                day = self.days[place]
+                if day.close == row[CLOSE]:
+                    yield DailyBar(day, row, bar, self._settlement_in_files(place) or day.close)
+
+    def end_skipped_day(self, row: Row) -> None:
+        """End the day before `place`, which was played without `begin_day`."""
+        self.today, self.rows = self.days[self.place - 1], [row]
+        self.end_day()
 
     def end_day(self) -> None:
         """Set the settlement price: the files' own, or else the close."""

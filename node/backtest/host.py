@@ -158,12 +158,16 @@ class BacktestHost(Host, ABC):
         for position in self.account.positions.values():
             one, lots = position.instrument, position.long.volume - position.short.volume
             equity += (one.pre_close_ticks - one.pre_settlement_ticks) * lots * one.tick_value
+        self.add_statement(statement, equity, self.account.margin)
+
+    def add_statement(self, statement: happened.AccountSettled, equity: int, margin: int) -> None:
+        now_ns = self.machine.time_ns
         self.statements.append(statement)
-        self.settled_ns.append(self.machine.time_ns)
+        self.settled_ns.append(now_ns)
         self.closing_equity[statement.trading_day] = equity
-        if self.equity[-3] == self.machine.time_ns and len(self.equity) > 3:
+        if self.equity[-3] == now_ns and len(self.equity) > 3:
             del self.equity[-3:]
-        self.equity.extend((self.machine.time_ns, equity, self.account.margin))
+        self.equity.fromlist([now_ns, equity, margin])
 
     def _change(self, number: int) -> Change:
         one, name = self.machine.orders[number], render.order_id(number)

@@ -135,7 +135,11 @@ class Result:
         rows = map(msgspec.structs.astuple, self._fills)
         frame = _frame(list(rows), {name: kinds.get(name, int) for name in Fill.__struct_fields__})
         places = pl.Series(self._settled_ns[:-1], dtype=pl.Int64).search_sorted(frame["time"].dt.epoch("ns"), "left")
-        return frame.with_columns(self.statements["trading_day"].gather(places))
+        return frame.with_columns(self._trading_days().gather(places))
+
+    def _trading_days(self) -> pl.Series:
+        days = pl.Series("trading_day", [one.trading_day for one in self._statements], pl.Int64)
+        return days.cast(pl.String).str.to_date("%Y%m%d")
 
     @cached_property
     def round_trips(self) -> pl.DataFrame:
@@ -208,9 +212,9 @@ class Result:
         for one in self._statements:
             amounts = one.balance - one.pre_balance - one.deposit, *(getattr(one, name) for name in _MONEY)
             amounts += (self._closes[one.trading_day],)
-            rows.append((str(one.trading_day), *(units / MONEY_SCALE for units in amounts)))
-        frame = _frame(rows, {"trading_day": str} | dict.fromkeys(("profit", *_MONEY, "closing_equity"), float))
-        return frame.with_columns(frame["trading_day"].str.to_date("%Y%m%d"))
+            rows.append([units / MONEY_SCALE for units in amounts])
+        frame = _frame(rows, dict.fromkeys(("profit", *_MONEY, "closing_equity"), float))
+        return frame.insert_column(0, self._trading_days())
 
     def prices(self, instrument_id: str) -> pl.DataFrame:
         """Return the high, low and close of each minute or bar of a contract, or of a product's main contracts."""

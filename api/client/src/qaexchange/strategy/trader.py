@@ -83,6 +83,7 @@ class Trader:
         self.takes_ticks = type(strategy).on_tick is not Strategy.on_tick
         self.takes_all_bars = type(strategy).on_all_bars is not Strategy.on_all_bars
         self.day_player: DayPlayer | None = None  # a host may use it instead of `on_all_bars`
+        self.reads_prices = True  # False: it takes only `on_bar`, sets no target, and asks for no price or money
         self.rolled_lots: Callable[[Watch, Watch], int] = lambda old, _: old.position + old.expired + old.carry
         self._names: dict[str, Watch] = {}
         self._codes: dict[str, Product] = {}  # the names that stand for a product

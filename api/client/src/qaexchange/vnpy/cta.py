@@ -52,6 +52,7 @@ class CtaAdapter(Adapter):
         for engine in self._engines:
             engine.initialize()
         self.begin_trading()
+        self._trader.reads_prices = not self.only_bars
         if self.live:
             self.live.begin([[engine] for engine in self._engines])
         if isinstance(host, LiveHost):
