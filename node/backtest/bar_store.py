@@ -83,6 +83,7 @@ class PackedRows(Sequence[Row]):
     def __init__(self, file: BinaryIO, day: StoredDay) -> None:
         file.seek(day.offset)
         self._data = file.read(day.rows * ROW.size)
+        self._integers = array("q", self._data)
         self._offsets = range(0, len(self._data), ROW.size)
 
     def __len__(self) -> int:
@@ -97,7 +98,8 @@ class PackedRows(Sequence[Row]):
         return ROW.unpack_from(self._data, self._offsets[place])
 
     def column(self, field: int) -> Sequence[int]:
-        return array("d" if field == TURNOVER else "q", self._data)[field :: INTEREST + 1]
+        values: Sequence[Any] = array("d", self._data) if field == TURNOVER else self._integers
+        return values[field :: INTEREST + 1]
 
 
 def read_days(file: BinaryIO, contract: StoredContract) -> list[StoredDay]:

@@ -6,7 +6,7 @@ from array import array
 from bisect import bisect_left
 from collections import deque
 from itertools import islice, takewhile
-from operator import mul
+from math import sumprod
 from typing import Final
 
 from node.exchange.contracts.instruments import Instrument
@@ -36,7 +36,7 @@ class Bars:
         self._series: dict[int, _Series] = {}
 
     def add_minute(self, day: int, start_ns: int, prices: list[int], lots: list[int], open_interest: int) -> None:
-        volume, turnover = sum(lots), sum(map(mul, prices, lots, strict=False))
+        volume, turnover = sum(lots), int(sumprod(prices, lots))
         self.rows.extend(
             (60, day, start_ns, prices[0], max(prices), min(prices), prices[-1], volume, turnover, open_interest)
         )

@@ -101,7 +101,7 @@ class Feed:
         own_interest = instrument.open_interest - played.open_interest
         played.open_interest = columns.interests[last - 1]
         instrument.open_interest = own_interest + played.open_interest
-        if prices := columns.prices[counts[first] : counts[last]]:
+        if prices := columns.prices[counts[first] : counts[last]].tolist():
             volume = columns.volumes[last] - columns.volumes[first]
             for price in (min(prices), max(prices), prices[-1]):
                 instrument.record_trade(price, 0)
@@ -178,7 +178,7 @@ class Feed:
         assert played is not None
         if counts[first] == counts[first + 1] and columns.lasts[first] != now.last_price:
             return iter(())
-        prices = columns.prices[counts[first] : counts[last]]
+        prices = columns.prices[counts[first] : counts[last]].tolist()
         low, high = instrument.day_low_ticks, instrument.day_high_ticks
         if prices and not low <= min(prices) <= max(prices) <= high:
             outside = next(place for place, price in enumerate(prices, counts[first]) if not low <= price <= high)

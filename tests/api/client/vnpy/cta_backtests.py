@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import random
 from datetime import datetime, timedelta
+from itertools import accumulate
 from pathlib import Path
 from types import SimpleNamespace as Body
 from typing import Any
@@ -18,8 +19,8 @@ from vnpy_ctastrategy import CtaTemplate
 from vnpy_ctastrategy.strategies.king_keltner_strategy import KingKeltnerStrategy
 
 from qaexchange.backtest import Data, ReadOptions, backtest
-from qaexchange.strategy import StrategyError, live
-from qaexchange.vnpy.legs import rounded
+from qaexchange.strategy import StrategyError, Tick, live
+from qaexchange.vnpy.legs import rounded, time_of, times_of
 from tests.api.client import test_live_strategy as scripted
 from tests.node.backtest.conftest import own_cache  # noqa: F401 (a fixture)
 from tests.node.backtest.test_rolls import OLD_LOCKED, locked, months, trades, two_products
@@ -302,3 +303,21 @@ def test_prices_are_rounded_as_vnpy_rounds_them():
     for tick in (0.002, 0.02, 0.2, 0.5, 1.0, 5.0):
         prices = [round(rng.randint(1, 10**6) * tick / 4, 5) for _ in range(500)]
         assert [rounded(price, tick) for price in prices] == [round_to(price, tick) for price in prices]
+
+
+def test_adding_up_the_gaps_gives_the_times_of_ticks_and_bars() -> None:
+    legs = []
+
+    class Idle(CtaTemplate):
+        def on_init(self) -> None:
+            legs.append(self.cta_engine)
+
+    backtest(Idle, months(), instruments=["rb2410"])
+    rng = random.Random(1)
+    gaps = [rng.choice([0, 1, 999, 500 * 10**6, rng.randrange(-(10**9), 10**14)]) for _ in range(30_000)]
+    times_ns = list(accumulate(gaps, initial=1_715_000_000 * 10**9))
+    for time_ns in times_ns:
+        tick = Tick("SHFE.rb2410", time_ns, 3_850, None, 0, None, 0, None, None, 1, 0, 0)
+        assert legs[0].tick_data(tick).datetime == time_of(time_ns)
+    starts_ns = [time_ns // 10**9 * 10**9 for time_ns in times_ns]
+    assert times_of(starts_ns) == [time_of(start_ns) for start_ns in starts_ns]

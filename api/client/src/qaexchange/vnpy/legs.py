@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from functools import lru_cache
 from itertools import accumulate, count
+from math import floor
 from operator import sub
 from typing import Any, Final
 
@@ -34,6 +35,7 @@ _TICK_PRICES: Final = (
     *("last_price", "open_price", "high_price", "low_price", "pre_close"),
     *("limit_up", "limit_down", "bid_price_1", "ask_price_1"),
 )
+_DURATIONS_MAX: Final = 4_096
 _new: Final = object.__new__
 
 
@@ -53,8 +55,8 @@ def assigns(kind: type, name: str) -> bool:
 def rounded(price: float, tick: float) -> float:
     """Round as vn.py's `round_to` does. Its decimals are slow, and only needed halfway between two ticks."""
     ticks = float(price) / tick
-    whole = round(ticks)
-    return round(whole * tick * 10_000) / 10_000 if abs(ticks - whole) < 0.499 else round_to(price, tick)
+    whole = floor(ticks + 0.5)  # faster than `round`
+    return floor(whole * tick * 10_000 + 0.5) / 10_000 if -0.499 < ticks - whole < 0.499 else round_to(price, tick)
 
 
 @lru_cache(1)
@@ -62,14 +64,22 @@ def time_of(time_ns: int) -> datetime:
     return _BASE + _MICROSECOND * ((time_ns - _BASE_NS) // 1_000)
 
 
-@lru_cache(64)
-def _duration(length_ns: int) -> timedelta:
-    return _MICROSECOND * (length_ns // 1_000)
+class _Durations(dict[int, timedelta]):
+    """Converts nanoseconds. Ticks and bars have few different gaps, and building a timedelta is slow."""
+
+    def __missing__(self, length_ns: int) -> timedelta:
+        if len(self) >= _DURATIONS_MAX:
+            self.clear()
+        duration = self[length_ns] = _MICROSECOND * (length_ns // 1_000)
+        return duration
+
+
+_DURATIONS: Final = _Durations()
 
 
 def times_of(times_ns: Sequence[int]) -> list[datetime]:
     """Like `time_of`, but faster for the starts of a day's bars."""
-    gaps = map(_duration, map(sub, times_ns[1:], times_ns))
+    gaps = map(_DURATIONS.__getitem__, map(sub, times_ns[1:], times_ns))
     return list(accumulate(gaps, initial=time_of(times_ns[0])))  # type: ignore[arg-type]
 
 
@@ -241,6 +251,7 @@ class Leg(ABC):
         self.scaled_ns = self.product.rolls[-1][0] if self.product else 0  # the last roll that `scale` covers
         self.interval = adapter.interval
         self._blank_tick = vars(TickData(GATEWAY, self.symbol, self.exchange, adapter.now()))
+        self._tick_ns, self._tick_time = _BASE_NS, _BASE  # the time of the last `tick_data`
         self._prices_due_ns = 0
 
     @property
@@ -332,14 +343,22 @@ class Leg(ABC):
     def tick_data(self, tick: Tick) -> TickData:
         if tick.time_ns >= self._prices_due_ns:
             self._read_day_prices(tick)
+        time_ns = tick.time_ns - tick.time_ns % 1_000  # so that rounding errors do not add up
+        self._tick_time += _DURATIONS[time_ns - self._tick_ns]
+        self._tick_ns = time_ns
         data = _new(TickData)  # its constructor would take longer than most strategies
         data.__dict__ = fields = self._blank_tick.copy()
-        fields["datetime"] = _BASE + _MICROSECOND * ((tick.time_ns - _BASE_NS) // 1_000)
-        fields["last_price"], fields["open_interest"] = tick.last_price, tick.open_interest
-        fields["volume"], fields["turnover"] = tick.volume, tick.turnover
-        fields["high_price"], fields["low_price"] = tick.high or 0, tick.low or 0
-        fields["bid_price_1"], fields["bid_volume_1"] = tick.bid_price or 0, tick.bid_volume
-        fields["ask_price_1"], fields["ask_volume_1"] = tick.ask_price or 0, tick.ask_volume
+        fields["datetime"] = self._tick_time
+        fields["last_price"] = tick.last_price
+        fields["open_interest"] = tick.open_interest
+        fields["volume"] = tick.volume
+        fields["turnover"] = tick.turnover
+        fields["high_price"] = tick.high or 0
+        fields["low_price"] = tick.low or 0
+        fields["bid_price_1"] = tick.bid_price or 0
+        fields["bid_volume_1"] = tick.bid_volume
+        fields["ask_price_1"] = tick.ask_price or 0
+        fields["ask_volume_1"] = tick.ask_volume
         if self.scale:
             fields.update({name: self.scale.shown(fields[name]) for name in _TICK_PRICES if fields[name]})
         return data
