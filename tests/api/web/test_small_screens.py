@@ -112,3 +112,17 @@ def test_the_tickets_lots_do_not_follow_to_another_contract(session: Session) ->
     page.locator(".own tbody tr", has_text=MEAL).get_by_text("long").click()  # opens it with the position's lots
     expect(page.locator(".top h1")).to_contain_text(MEAL)
     expect(page.locator("#volume")).to_have_value("3")
+
+
+def test_a_laptop_shows_the_user_menu_and_a_conditional_orders_price(session: Session) -> None:
+    page = session.page
+    session.tab("Conditional")
+    user = page.locator("details.user")
+    for width in (1_280, 1_100, 1_000):  # somewhere here, the header needs a second line
+        page.set_viewport_size({"width": width, "height": 720})
+        user.locator("summary").click()
+        expect(user.locator("> div")).to_be_in_viewport(ratio=1)
+        user.locator("summary").click()
+        price, place = page.locator("[name=limit_price], .split .ends > button").evaluate_all(BOXES)
+        assert price["right"] <= place["left"]
+    page.set_viewport_size(LAPTOP)
