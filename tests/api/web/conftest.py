@@ -26,9 +26,19 @@ from tests.raft_timings import RELAXED_TIMINGS
 
 REQUIRED = os.environ.get("QAEXCHANGE_PAGES") == "required"
 WEB = DIST.parent
+# Each window would draw its address bar's pop-ups in two more processes, which cost more than a test's page.
+COSTLY_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup")
+# Playwright turns these off. Chromium reads only the last --disable-features, so ours repeats them.
+PLAYWRIGHT_FEATURES = (
+    "AimEnabled", "AvoidCorsURLLoaderRestartOnRedirect", "AvoidUnnecessaryBeforeUnloadCheckSync",
+    "DestroyProfileOnBrowserClose", "HttpsFirstBalancedModeAutoEnable", "HttpsUpgrades", "LensOverlay", "MediaRouter",
+    "NetworkTimeServiceQuerying", "OptimizationHints", "PaintHolding", "PreconnectToSearch",
+    "SuppressFullscreenFromUnfocusedView", "ThirdPartyStoragePartitioning",
+)  # fmt: skip
 CHROMIUM_FLAGS = (
     "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update", "--disable-sync",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    f"--disable-features={','.join(COSTLY_FEATURES + PLAYWRIGHT_FEATURES)}",
 )  # fmt: skip
 PASSWORD = "correct horse 7"
 TIMEOUT_MS = 30_000  # generous, for a busy machine
