@@ -18,7 +18,7 @@ from node.exchange.contracts import listing, products, revisions
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.revisions import Revision, limits_of
 from node.exchange.execution.orders import Order
-from node.exchange.funds import debts, loss_limit, risk_monitor, what_if
+from node.exchange.funds import account_rules, debts, risk_monitor, what_if
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import holds_lots
 from node.exchange.state import State
@@ -86,7 +86,7 @@ def _reaches_loss_limit(account: Account, gain_today: int) -> bool:
     rules = account.rules
     if rules is None or rules.is_locked or not holds_lots(account):
         return False
-    return 0 < rules.daily_loss_units <= loss_limit.loss_today(account) - gain_today
+    return 0 < rules.daily_loss_units <= account_rules.loss_today(account) - gain_today
 
 
 # Corrections
