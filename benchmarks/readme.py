@@ -18,7 +18,6 @@ Find = Callable[[str, str], Figure | None]  # (benchmark, name of a figure) -> t
 
 class Language(NamedTuple):
     introduction: str
-    repeated: str
     ratio: str
     labels: Sequence[str]  # one for each row of `catalogue.IN_README`
     not_measured: str
@@ -27,15 +26,8 @@ class Language(NamedTuple):
 
 ENGLISH: Final = Language(
     introduction=(
-        "Three nodes and their clients share one machine with {hardware}. qaexchange checks and matches each order, "
-        "and syncs it to the disks of a majority. For comparison, a cluster of etcd, the Raft key-value store, stores "
-        "the same bytes."
-    ),
-    repeated=(
-        "We measured {count} runs, at least half an hour apart, and show their median. Brackets hold the lowest and "
-        "the highest run. The ratio is our figure divided by etcd's, so a higher ratio is better for a rate, and worse "
-        "for a time. We compute it for each run, so dividing the medians in the table can give a slightly different "
-        "number."
+        "Three nodes and their clients share {hardware}. qaexchange matches each order, and syncs it to the disks of a "
+        "majority. etcd, the Raft key-value store, stores the same bytes. Brackets hold the lowest and the highest run."
     ),
     ratio="ratio",
     labels=(
@@ -49,8 +41,6 @@ ENGLISH: Final = Language(
     ),
     not_measured="not measured",
     slow_clients=(
-        "Each outage is the median of several failures. If the leader loses power, expect the outage of a paused "
-        "leader. In both cases its connections stay open, so the other nodes must wait for a timeout.\n\n"
         "The outage that a program sees also [depends on its client](docs/failover.md#outages-by-client). When the "
         "leader is paused, the outage lasts {ours} s for our Python WebSocket client, {quickfix} s for an unmodified "
         "QuickFIX engine, and {tqsdk} s for TqSdk through the proxy on port 8100."
@@ -59,12 +49,7 @@ ENGLISH: Final = Language(
 CHINESE: Final = Language(
     introduction=(
         "三个节点和客户端共用一台 {cores} 核机器（{model}）。每笔委托都经过风控检查和撮合，并在多数节点上落盘。"
-        "作为对照，基于 Raft 的键值存储 etcd 的集群存储同样的字节。"
-    ),
-    repeated=(
-        "我们测量了 {count} 次，各次至少相隔半小时；表中是中位数，括号内是最低值和最高值。"
-        "比值是我们的数字除以 etcd 的数字，因此速率的比值越高越好，时间的比值越低越好。"
-        "比值按每次测量分别计算，因此可能与表中两个中位数之商略有不同。"
+        "作为对照，基于 Raft 的键值存储 etcd 的集群存储同样的字节。括号内是各次测量的最低值和最高值。"
     ),
     ratio="比值",
     labels=(
@@ -78,8 +63,6 @@ CHINESE: Final = Language(
     ),
     not_measured="未测量",
     slow_clients=(
-        "每项中断时间都是多次故障的中位数。"
-        "主节点断电时的中断与被暂停时相同：两种情况下连接都不会关闭，其他节点只能等待超时。\n\n"
         "程序看到的中断时间还[取决于客户端](docs/failover.md#outages-by-client)：主节点被暂停时，"
         "我们的 Python WebSocket 客户端中断 {ours} 秒，原版 QuickFIX 为 {quickfix} 秒，"
         "经过 8100 端口代理的 TqSdk 为 {tqsdk} 秒。"
@@ -97,7 +80,6 @@ def sections(find: Find, runs: Mapping[str, Run]) -> dict[str, str]:
         paragraphs = [
             introduction,
             table(("", "qaexchange", "etcd", language.ratio), _beside_etcd(find, runs, language)),
-            about_repeats(runs, language),
             *_slow_clients(find, language),
         ]
         texts[file_name] = "\n\n".join(filter(None, paragraphs)) + "\n\n"
@@ -112,14 +94,6 @@ def _slow_clients(find: Find, language: Language) -> list[str]:
             return []
         seconds[key] = rounded(figure.value)
     return [language.slow_clients.format(**seconds)]
-
-
-def about_repeats(runs: Mapping[str, Run], language: Language) -> str:
-    """Return the sentence that explains the ranges, if there are any."""
-    counts = sorted({len(run.all_runs) for run in runs.values() if run.earlier})
-    if not counts:
-        return ""
-    return language.repeated.format(count="\N{EN DASH}".join(map(str, counts)))
 
 
 def _beside_etcd(find: Find, runs: Mapping[str, Run], language: Language) -> Iterator[Sequence[str]]:

@@ -7,7 +7,7 @@ reproduce. These benchmarks therefore keep every run of one commit on one machin
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime, timedelta
 from statistics import median
@@ -105,3 +105,17 @@ def ratio(saved: Run, row: Row) -> str:
 
 def _value(run: Run, name: str) -> float | None:
     return next((figure.value for figure in run.report.figures if re.fullmatch(name, figure.name)), None)
+
+
+def method(runs: Mapping[str, Run]) -> str:
+    """Return the sentences that explain the ranges, if there are any."""
+    counts = sorted({len(run.all_runs) for run in runs.values() if run.earlier})
+    if not counts:
+        return ""
+    count = "\N{EN DASH}".join(map(str, counts))
+    return (
+        f"We measured {count} runs, at least half an hour apart, and show their median. Brackets hold the lowest and "
+        "the highest run. The ratio is our figure divided by etcd's, so a higher ratio is better for a rate, and worse "
+        "for a time. We compute it for each run, so dividing the medians in the table can give a slightly different "
+        "number."
+    )

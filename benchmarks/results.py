@@ -126,7 +126,7 @@ class Results:
     def _in_short(self) -> str:
         machines = sorted({hardware(run.machine) for run in self.runs.values()})
         text = _IN_SHORT.format(machine=" or ".join(machines))
-        return f"{text} {readme.about_repeats(self.runs, readme.ENGLISH)}".strip()
+        return f"{text} {repeats.method(self.runs)}".strip()
 
     def _failed_orders(self) -> Iterator[str]:
         """Say at which load orders failed, if any did."""

@@ -108,7 +108,7 @@ def test_a_ratio_to_etcd_is_the_median_and_range_of_all_runs_of_a_commit(tmp_pat
     results = Results(tmp_path)
     for text in (results.page(), *results.summaries().values()):
         assert "| 1.2 s | 0.4 s | 3.00 (2.00\N{EN DASH}6.00) |" in text
-    assert "We measured 3 runs" in results.summaries()["README.md"]
+    assert "We measured 3 runs" in results.page()
 
 
 def test_a_full_run_repeats_the_ratios_to_etcd_half_an_hour_apart() -> None:
