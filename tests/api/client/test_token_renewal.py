@@ -133,7 +133,7 @@ async def renewal(node, program):
 async def test_a_live_run_keeps_its_login_while_its_strategy_makes_no_calls(node, alice):
     with SyncClient([node.url]) as program:
         program.use_token(node.token(alice))
-        with Listener(program, []).running():
+        with Listener(program, [], print).running():
             await renewal(node, program)
             await renewal(node, program)
         assert (await trio.to_thread.run_sync(program.me)).user_id == alice

@@ -1,14 +1,14 @@
 """A client whose exchange has several products with rolling months, and one price for both sides of each book."""
 
 from collections import Counter
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from itertools import count
 from types import SimpleNamespace as Body
 
 import pytest
 
 from qaexchange import errors
-from qaexchange.strategy import live
+from qaexchange.strategy import live, retries
 from qaexchange.strategy.records import MINUTE_NS
 from tests.api.client.restarts.model import START_PRICE
 from tests.api.client.test_saved_stops import Killed, Market
@@ -29,6 +29,33 @@ def parse(name):
     return code[:2], int(code[-1]) - 1 if code[2:] else None
 
 
+class ScriptEnded(Exception):
+    pass
+
+
+class Feed:
+    """Stands for a run's socket. Each wait runs one step of the market's script."""
+
+    def __init__(self, market, instruments, skip):
+        market.feed = self
+        self.market = market
+        self.instruments = instruments
+        self.skip = skip
+
+    def running(self):
+        return nullcontext(self)
+
+    def wait(self):
+        if self.market.step_playback().state == "ended":
+            raise ScriptEnded
+        return [self.market.tick(name) for name in self.instruments], True
+
+
+def listen_to_script(host, listen=live.Live._listen):
+    with suppress(ScriptEnded):
+        listen(host)
+
+
 class Products(Market):
     def __init__(self):
         super().__init__()
@@ -37,14 +64,34 @@ class Products(Market):
         self.prices = dict.fromkeys(PRODUCTS, START_PRICE)
         self.rolls = dict.fromkeys(PRODUCTS, 0)
         self.suspended = set()  # the products whose main contract has no quotes and takes no orders
+        self.during_query = []  # the steps that the next query of the history waits for
         self.held = Counter()  # by month, and the direction that has opened the lots
 
     def start(self, kind, instruments, *steps, **options):
         """Run a strategy. Each step is a function of the market, and is followed by a tick of every contract."""
         outer_script, self.script = self.script, list(steps)
         with pytest.MonkeyPatch.context() as self.patch, suppress(Killed):
-            live.run(kind, self, instruments=list(instruments), step=1, **options)
+            self.patch.setattr(live, "STOPS_WAIT_S", 0)
+            self.patch.setattr(live, "Listener", lambda _, *arguments: Feed(self, *arguments))
+            self.patch.setattr(live.Live, "_listen", listen_to_script)
+            self.patch.setattr(retries, "repeat_query", self._answer_late)
+            live.run(kind, self, instruments=list(instruments), **options)
         self.script = outer_script
+
+    def _answer_late(self, query, _, meanwhile):
+        while self.during_query:
+            self.during_query.pop(0)(self)
+            self.index += 1
+            meanwhile()
+        return query()
+
+    def flash(self, product, change):
+        """Move a price and move it back, while the run is not looking."""
+        self.move(product, change)
+        self.index += 1
+        for name in self.feed.instruments:
+            self.feed.skip(self.tick(name))
+        self.move(product, -change)
 
     def main_of(self, product):
         return month_of(product, self.rolls[product])

@@ -1,12 +1,13 @@
 """A restart, a roll or an added product loses no lot and no closing stop.
 
-Each seed draws a strategy's orders, the prices, the rolls and their delays, and the moments of restarts and edits.
-After each step, the account and the strategy's own view must equal `model.py`.
+Each seed draws a strategy's orders, the prices, the rolls and their delays, slow queries, and the moments of restarts
+and edits. After each step, the account and the strategy's own view must equal `model.py`.
 QAEXCHANGE_SEEDS=1..1000 chooses other seeds.
 """
 
 import os
 import random
+from functools import partial
 
 import pytest
 
@@ -94,7 +95,7 @@ class Story:
         if product in self.delayed:  # the strategy gets no ticks of it
             choices = [self.move] * 4 + [self.roll, self.resume, self.resume]
         elif self.models[product].stop:
-            choices += [self.delay_roll] * 4
+            choices += [self.delay_roll, self.slow_roll] * 4
         self.dice.choice(choices)(product)
 
     def move(self, product):
@@ -115,6 +116,22 @@ class Story:
             self.delayed[product] = self.market.main_of(product)
             self.market.suspended.add(product)
             self.roll(product)
+
+    def slow_roll(self, product):
+        """Roll a product that has a stop. While the run waits for the history, some prices dip and recover."""
+        if self.market.rolls[product] < MONTHS - 1:
+            for dipping in self.dice.choices(self.products, k=2):
+                self.dip(dipping)
+            self.roll(product)
+
+    def dip(self, product):
+        depth = self.dice.choice([10, 30, 60])
+        is_brief = self.dice.random() < 0.5
+        self.steps.append(f"{product} dips by {depth} during the next query" + ", briefly" * is_brief)
+        self.models[product].move(-depth)
+        self.models[product].move(depth)
+        moves = [(Products.flash, -depth)] if is_brief else [(Products.move, -depth), (Products.move, depth)]
+        self.market.during_query += [partial(move, product=product, change=self.sign * by) for move, by in moves]
 
     def resume(self, product):
         self.steps.append(f"{product} resumes")

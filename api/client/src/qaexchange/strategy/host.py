@@ -29,6 +29,7 @@ class Trigger(msgspec.Struct, eq=False):
     price: float
     fire: Callable[[Any], None]
     closes: bool  # it can close lots
+    is_overdue: bool = False  # a tick that a live run had to skip has reached it
 
 
 class Request(msgspec.Struct):

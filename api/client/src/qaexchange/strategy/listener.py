@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import AsyncIterable, Iterator, Sequence
+from collections.abc import AsyncIterable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -21,10 +21,14 @@ WAKE_S: Final = 0.25  # on Windows, Ctrl-C does not interrupt a wait
 
 
 class Listener:
-    """Keeps each contract's newest tick, so that a slow strategy skips ticks instead of acting on old ones."""
+    """Keeps each contract's newest tick, so that a slow strategy skips ticks instead of acting on old ones.
 
-    def __init__(self, client: SyncClient, instruments: Sequence[str]) -> None:
+    The ticks that `wait` never returns go to `skip`, because the stops must still see them.
+    """
+
+    def __init__(self, client: SyncClient, instruments: Sequence[str], skip: Callable[[models.Tick], None]) -> None:
         self._client, self._instruments = client, instruments
+        self._skip = skip
         self._news = threading.Event()
         self._ticks: dict[str, models.Tick] = {}
         self._changes: deque[bool] = deque(maxlen=1)
@@ -38,6 +42,8 @@ class Listener:
             yield self
         finally:
             self._stopping = True
+            for tick in self._take():
+                self._skip(tick)
 
     def wait(self) -> tuple[list[models.Tick], bool]:
         """Wait for news. Return the new ticks, and whether the account may have changed."""
@@ -45,8 +51,10 @@ class Listener:
         self._news.clear()
         if self._failure is not None:
             raise self._failure
-        ticks = [self._ticks.pop(name) for name in self._instruments if name in self._ticks]
-        return ticks, bool(self._changes) and self._changes.pop()
+        return self._take(), bool(self._changes) and self._changes.pop()
+
+    def _take(self) -> list[models.Tick]:
+        return [tick for name in self._instruments if (tick := self._ticks.pop(name, None)) is not None]
 
     async def _main(self) -> None:
         client = TrioClient(self._client.route.urls, ssl_context=self._client.ssl_context)
@@ -76,6 +84,8 @@ class Listener:
     async def _read(self, messages: AsyncIterable[object]) -> None:
         async for message in messages:
             if isinstance(message, TickEvent):
+                if (earlier := self._ticks.pop(message.instrument_id, None)) is not None:
+                    self._skip(earlier)
                 self._ticks[message.instrument_id] = message
             else:
                 self._changes.append(True)

@@ -34,7 +34,7 @@ from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.instrument_edits import InstrumentEdits
 from qaexchange.strategy.listener import Listener
 from qaexchange.strategy.marks import Marks
-from qaexchange.strategy.products import evening_ns
+from qaexchange.strategy.products import Product, evening_ns
 from qaexchange.strategy.records import (
     MINUTE_NS,
     Bar,
@@ -48,6 +48,7 @@ from qaexchange.strategy.records import (
     Tick,
     before_first_trade,
 )
+from qaexchange.strategy.roll_prices import LiveHistory, read_prices
 from qaexchange.strategy.run_log import RunLog, log_wait
 from qaexchange.strategy.stop_file import StopFile
 from qaexchange.strategy.stop_keeper import StopKeeper
@@ -65,6 +66,7 @@ RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
 STOPS_WAIT_S: Final = 1.0  # for a bar, whose callback may move them as in a backtest
+SKIPPED_MAX: Final = 100_000  # ticks that are kept for the stops while the run is busy
 EXIT_WAIT_S: Final = 5.0  # for a query, after Ctrl-C
 ON_STOP_WAIT_S: Final = 30.0  # the same in `on_stop`, which may need the answer to close a position
 PLAYED_OPEN_NS: Final = 1_000_000  # a recorded bar's open trades this long after its start
@@ -220,6 +222,8 @@ class Live:
         self._sharing = own_account.SharingWarning(self, self._trader, client)
         self._postponed = _Postponed()
         self._guards_stops = False  # slow queries check the stops meanwhile
+        self._skipped = deque[models.Tick](maxlen=SKIPPED_MAX)  # the socket's thread adds to it
+        self._has_overdue_stops = False
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
         self._delivered_ticks: dict[str, models.Tick] = {}
         self._previous_ticks: dict[str, models.Tick] = {}
@@ -374,14 +378,14 @@ class Live:
             pass
         self.stops.follow_products()
         trader = self._trader
-        due = DueBars(trader, self._client, self._ask, self._ticks_since)
-        self._find_first_bars(due)  # the market may open during `on_start`
         self._advanced_at = time.monotonic()
-        trader.history_end_ns = due.history_end_ns
         self._inherit(earlier)
         if not self._is_template:  # its adapter restores the stops once `pos` is known
             self._cancel_earlier(order_id for order_id in earlier if order_id not in trader.placed)
             self.stops.restore()
+        due = DueBars(trader, self._client, self._ask, self._ticks_since)
+        self._find_first_bars(due)  # the market may open during `on_start`
+        trader.history_end_ns = due.history_end_ns
         trader.start()
         trader.history_end_ns = None
         self._find_first_bars(due)  # `on_start` may have chosen the period
@@ -443,7 +447,7 @@ class Live:
         watches = self._trader.watches
         while not self._stopping:
             known = len(watches)
-            with Listener(self._client, self._followed()).running() as listener:
+            with Listener(self._client, self._followed(), self._skipped.append).running() as listener:
                 while not self._stopping and len(watches) == known:
                     self._advance(*listener.wait())
 
@@ -459,11 +463,14 @@ class Live:
             if tick.log_index < index and tick.time_ns > time_ns:
                 raise StrategyError(f"the log went back to entry {tick.log_index}. {RESTORED}")
         self._now_ns = max([self._now_ns, *(tick.time_ns for tick in ticks)])
+        self._mark_overdue_stops()
         if account_changed:
             self._refresh()
         self._terms.renew_if_due()
-        if self._roll():
-            ticks = [self._tick(name) for name in self._followed()]
+        if self._roll(ticks):
+            ticks = self._renewed(ticks)
+        if ticks:
+            self._fire_overdue_stops()
         fresh = {}
         self._delivered_ticks.clear()
         for tick in ticks:
@@ -485,19 +492,55 @@ class Live:
         self._deliver_postponed()
         self._execute()
 
-    def _roll(self) -> bool:
-        """Look for new main contracts now and then. Return True if there was one."""
+    def _renewed(self, ticks: Sequence[models.Tick]) -> list[models.Tick]:
+        """Return the current ticks of all followed contracts, and skip the older ones."""
+        current = {name: self._tick(name) for name in self._followed()}
+        self._skipped.extend(tick for tick in ticks if tick.log_index < current.get(tick.instrument_id, tick).log_index)
+        self._mark_overdue_stops()
+        return list(current.values())
+
+    def _roll(self, ticks: Sequence[models.Tick]) -> bool:
+        """Look for new main contracts now and then. Return True if there was one. `ticks` wait for the result."""
         checked, self._rolls_checked = (
             self._rolls_checked,
             (self._now_ns // MINUTE_NS, time.monotonic() // ROLL_CHECK_S),
         )
         if checked == self._rolls_checked or not self._may_have_rolled():
             return False
+        products = self._trader.products
+        rolls = {key: self.rolls(key) for key in products}
+        self._price_rolls(rolls, ticks)
         with self.unguarded():
-            has_rolled = self._trader.roll()
+            has_rolled = self._trader.roll(rolls)
+        for product in products.values():
+            product.forget_provisional_prices()
         if has_rolled:
             self._refresh()  # the account may hold the new contract already
         return has_rolled
+
+    def _price_rolls(self, rolls: Mapping[str, list[Roll]], ticks: Sequence[models.Tick]) -> None:
+        """Read the history that the rolls need before they change anything, so that all stops go on working."""
+        waiting_ticks = list(ticks)
+
+        def guard() -> None:
+            self._skipped.extend(waiting_ticks)
+            waiting_ticks.clear()
+            self._guard()
+
+        history = LiveHistory(partial(self._klines, guard=guard), self.day_prices)
+        while unpriced := next(self._unpriced_rolls(rolls), None):  # a fill's callback may place another stop
+            product, old, roll = unpriced
+            product.known_prices[old, roll] = read_prices(history, old, roll)
+            self._mark_overdue_stops()
+            self._fire_overdue_stops()
+
+    def _unpriced_rolls(self, rolls: Mapping[str, list[Roll]]) -> Iterator[tuple[Product, str, Roll]]:
+        for key, mains in rolls.items():
+            product = self._trader.products[key]
+            _, main = mains[-1]
+            if main != product.main.contract.instrument_id and (product.main.triggers or self._trader.adjusts_prices):
+                for old, roll in product.unpriced(mains):
+                    yield product, old, roll
 
     def _may_have_rolled(self) -> bool:
         """Return False if no product needs a roll. One request checks them all, as ticks and stops wait meanwhile."""
@@ -579,23 +622,56 @@ class Live:
         """Trigger the stops that the market has reached, and report fills, which may need new stops."""
         trader = self._trader
         trader.requests = 0
+        self._mark_overdue_stops()
         self._deliver_postponed()
         if trader.placed:
             self._refresh()
-        for name, watch in list(trader.watches.items()):
-            if not trader.triggers(watch):
-                continue
-            tick = self._tick(name)
+        self._fire_stops([watch for watch in trader.watches.values() if trader.triggers(watch)])
+
+    def _fire_stops(self, watches: Sequence[Watch]) -> None:
+        """Trigger the stops of some contracts at their current prices, and send the orders."""
+        trader = self._trader
+        for watch in watches:
+            tick = self._tick(watch.contract.instrument_id)
             current = _strategy_tick(tick)
             if any(has_reached(current, stop) for stop in trader.triggers(watch)) and self._is_open(tick):
                 watch.tick = current
                 trader.fire_stops(watch)
+                for trigger in trader.triggers(watch):
+                    trigger.is_overdue = False
         self._execute()
+
+    def _mark_overdue_stops(self) -> None:
+        """Show the skipped ticks to the stops. Call this before the strategy learns of newer prices or fills, because
+        the stops that it then places must not see those ticks.
+        """
+        trader = self._trader
+        while self._skipped:
+            skipped = self._skipped.popleft()
+            seen_index, _ = self._seen[skipped.instrument_id]
+            triggers = trader.triggers(trader.watches[skipped.instrument_id])
+            if not triggers or skipped.log_index <= seen_index or not skipped.volume:  # an auction's book is crossed
+                continue
+            tick = _strategy_tick(skipped)
+            for trigger in triggers:
+                quote = tick.ask_price if trigger.sign > 0 else tick.bid_price
+                if quote is not None and has_reached(tick, trigger):
+                    trigger.is_overdue = True
+                    self._has_overdue_stops = True
+
+    def _fire_overdue_stops(self) -> None:
+        if self._has_overdue_stops:
+            trader = self._trader
+            watches = trader.watches.values()
+            overdue = [watch for watch in watches if any(trigger.is_overdue for trigger in trader.triggers(watch))]
+            self._has_overdue_stops = bool(overdue)  # their market may be closed
+            self._fire_stops(overdue)
 
     def _guard_in_callback(self) -> None:
         """Like `_guard`, but the strategy hears of the results after its current callback."""
         trader = self._trader
         if not any(watch.triggers for watch in trader.watches.values()):
+            self._skipped.clear()
             return
         strategy = trader.strategy
         trader.strategy = self._postponed
@@ -635,6 +711,7 @@ class Live:
                     self._trader.reject(order, error.message)
                 continue
             tick = self._tick(order.instrument_id)  # the strategy's own orders cause no tick
+            self._mark_overdue_stops()
             self._trader.watches[order.instrument_id].tick = _strategy_tick(tick)
             self._seen[order.instrument_id] = tick.log_index, tick.time_ns
             self._refresh()
@@ -742,6 +819,7 @@ class Live:
 
     def book(self, instrument_id: str, depth: int) -> Book:
         book = self._ask(self._client.orderbook, instrument_id, depth=depth)
+        self._mark_overdue_stops()
         return Book(*([(float(level.price), level.volume) for level in side] for side in (book.bids, book.asks)))
 
     def lots(self, instrument_id: str, long: bool) -> tuple[int, int]:
@@ -762,8 +840,8 @@ class Live:
     def bars_before(self, instrument_id: str, period: str, count: int, end_ns: int) -> list[Bar]:
         return self._klines(instrument_id, period=period, end_ns=end_ns - 1, limit=count)
 
-    def _klines(self, instrument_id: str, **query: Any) -> list[Bar]:
-        rows = self._rows(partial(self._patient.klines, instrument_id, **query), self._guard_in_callback)
+    def _klines(self, instrument_id: str, *, guard: Callable[[], None] | None = None, **query: Any) -> list[Bar]:
+        rows = self._rows(partial(self._patient.klines, instrument_id, **query), guard or self._guard_in_callback)
         return _bars(instrument_id, rows)
 
     def _due_bars(self, instrument_id: str, period: Any, count: int, start_ns: int, *, for_all_bars: bool) -> list[Bar]:

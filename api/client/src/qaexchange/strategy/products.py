@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from datetime import date, datetime, time
+from itertools import pairwise
 from typing import Final
 
 from qaexchange.strategy.host import Host, Roll, Watch
 from qaexchange.strategy.records import SECOND_NS, SHANGHAI, Bar, Contract
+from qaexchange.strategy.roll_prices import RollPrices, read_prices
 
 ADJUSTMENTS: Final = ("difference", "ratio", "raw")
 
@@ -30,6 +32,7 @@ class Product:
         self.former: list[Watch] = []  # earlier main contracts that may still hold lots
         self.traded = False  # until then, a roll leaves the account's positions alone
         self.showed_gap = False  # a series' history without `adjust` has spanned a roll
+        self.known_prices: dict[tuple[str, Roll], RollPrices] = {}  # a live run reads them before it rolls
         self._past: dict[tuple[str, str], tuple[int, list[Bar]]] = {}  # the bars asked for, and those before the roll
 
     def roll(self, rolls: list[Roll], main: Watch) -> None:
@@ -37,22 +40,26 @@ class Product:
         self._past.clear()
 
     def prices_at(self, place: int) -> tuple[float, float]:
-        """Return the closes of the old and the new contract before a roll. Data with only the main contracts has no
-        close of the new one on that day, so its first price counts. A series has the same id on both sides.
-        """
-        host, (_, old), (roll_ns, new) = self._host, self.rolls[place - 1], self.rolls[place]
-        before, after = (host.bars_before(name, "1d", 1, roll_ns) for name in (old, new))
-        if not before:
-            return 1, 1
-        price: float | None
-        if after and old != new and after[0].start_ns >= before[0].start_ns:
-            price = after[0].close
-        elif first := host.bars(new, "1d", 1, roll_ns):
-            price = first[0].open
-        else:
-            today = host.day_prices(new)
-            price = today.open or today.pre_close or (after[0].close if after else None)
-        return (before[0].close, price) if price else (1, 1)
+        """Return the prices of the old and the new contract at a roll."""
+        _, old = self.rolls[place - 1]
+        roll = self.rolls[place]
+        prices = self.known_prices.get((old, roll)) or read_prices(self._host, old, roll)
+        return prices.old, prices.new
+
+    def unpriced(self, rolls: list[Roll]) -> list[tuple[str, Roll]]:
+        """Return the rolls whose prices are needed to follow `rolls` and are not known, each with its old month."""
+        months = {
+            watch.contract.instrument_id for watch in (self.main, *self.former) if watch is self.main or watch.carry
+        }
+        needed = []
+        for (_, old), roll in reversed(list(pairwise(rolls))):
+            if months:
+                needed.append((old, roll))
+            months.discard(old)
+        return [key for key in needed if key not in self.known_prices]
+
+    def forget_provisional_prices(self) -> None:
+        self.known_prices = {key: prices for key, prices in self.known_prices.items() if prices.is_final}
 
     def gap_since(self, month: str) -> float:
         """Return the sum of the price gaps at the rolls since a month was last the main contract."""

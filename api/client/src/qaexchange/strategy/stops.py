@@ -14,10 +14,12 @@ STOPS_MAX: Final = 10_000
 
 
 def has_reached(tick: Tick, trigger: Trigger) -> bool:
-    """Return True if the market is at or beyond a stop's price.
+    """Return True if the market is at or beyond a stop's price, or was there at a skipped tick.
 
     Until the day's first trade, both the bid and the ask must have reached it, because the quotes may be far apart.
     """
+    if trigger.is_overdue:
+        return True
     if (tick.last_price - trigger.price) * trigger.sign < 0:
         return False
     if tick.volume:

@@ -22,7 +22,7 @@ from qaexchange.requests import Direction, NewOrder, Offset
 from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.delayed_rolls import DelayedRolls
 from qaexchange.strategy.held_ticks import HeldTicks
-from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Trigger, Watch
+from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Roll, Trigger, Watch
 from qaexchange.strategy.products import ADJUSTMENTS, Product, product_key
 from qaexchange.strategy.records import (
     HISTORY_MAX,
@@ -85,6 +85,7 @@ class Trader:
         self.day_player: DayPlayer | None = None  # a host may use it instead of `on_all_bars`
         self.reads_prices = True  # False: it takes only `on_bar`, sets no target, and asks for no price or money
         self.rolled_lots: Callable[[Watch, Watch], int] = lambda old, _: old.position + old.expired + old.carry
+        self.adjusts_prices = False  # a vn.py template needs the gap of every roll
         self._names: dict[str, Watch] = {}
         self._codes: dict[str, Product] = {}  # the names that stand for a product
         self._mains: dict[Watch, Product] = {}  # the contracts that are watched only for a product
@@ -279,11 +280,15 @@ class Trader:
             self.strategy.on_all_bars(periods[start_ns])
             self.delivering = ()
 
-    def roll(self) -> bool:
-        """Follow each product to its main contract, after a settlement. Return True if one has changed."""
+    def roll(self, known: Mapping[str, list[Roll]] | None = None) -> bool:
+        """Follow each product to its main contract, after a settlement. Return True if one has changed.
+
+        `known` has the main contracts that the host has read already, by product.
+        """
         changed = False
         for product in self.products.values():
-            old, rolls = product.main, self.host.rolls(product.key)
+            old = product.main
+            rolls = self.host.rolls(product.key) if known is None else known.get(product.key, product.rolls)
             if rolls[-1][1] == old.contract.instrument_id:
                 continue
             new, changed = self._add(self.host.contract(rolls[-1][1])), True

@@ -177,6 +177,7 @@ class Adapter(Strategy):
     def begin_trading(self) -> None:
         trader = self._trader
         trader.rolled_lots = self._roll
+        trader.adjusts_prices = bool(self.adjust)
         trader.rolling.by_side = True
         trader.delayed_rolls.send_remainders = self._send_remainders
         trader.takes_ticks = not self.only_bars

@@ -1,0 +1,98 @@
+"""While a run waits for the history, its stops miss no tick. `vnpy/slow_history.py` checks templates."""
+
+from functools import partial
+
+import pytest
+
+from qaexchange.strategy import Strategy
+from qaexchange.strategy.listener import Listener
+from qaexchange.websocket.wire import TickEvent
+from tests.api.client.restarts.market import Products, month_of
+from tests.api.client.restarts.test_delayed_rolls import NEW, WAIT, holder, move
+
+COPPER = month_of("cu", 0)
+
+
+class Holder(Strategy):
+    def on_start(self):
+        for name in ("ru", COPPER):
+            self.submit(name, "BUY", "OPEN", 3)
+            self.submit_stop(name, "SELL", "CLOSE", 3, 970)
+
+
+def flash(product, change):
+    return partial(Products.flash, product=product, change=change)
+
+
+@pytest.mark.parametrize("is_brief", [False, True])
+@pytest.mark.parametrize(("product", "kept"), [("ru", COPPER), ("cu", NEW)])
+def test_a_stop_sells_while_a_roll_waits_for_the_history(product, kept, is_brief):
+    def check(market):
+        assert market.held[month_of(product, 0), "BUY"] == 0
+
+    def roll(market):
+        market.rolls["ru"] += 1
+        dip = [lambda _: market.move(product, -30), lambda _: market.move(product, 30)]
+        market.during_query = [*([flash(product, -30)] if is_brief else dip), check]
+
+    market = Products()
+    market.start(Holder, ["ru", COPPER], *WAIT, roll, *WAIT)
+    assert not market.during_query
+    assert +market.held == {(kept, "BUY"): 3}
+
+
+def test_the_tick_that_starts_a_slow_roll_triggers_a_stop():
+    def roll(market):
+        market.rolls["ru"] += 1
+        market.move("ru", -30)
+        market.during_query = [move(30)]
+
+    market = Products()
+    market.start(holder(3), ["ru"], *WAIT, roll, *WAIT)
+    assert not +market.held
+
+
+@pytest.mark.parametrize(("fall", "left"), [(29, 3), (30, 0)])
+def test_a_stop_sees_a_tick_that_the_strategy_skips(fall, left):
+    market = Products()
+    market.start(holder(3), ["ru"], *WAIT, flash("ru", -fall), *WAIT)
+    assert market.held.total() == left
+
+
+def test_a_stop_does_not_see_the_ticks_before_the_fill_that_placed_it():
+    class Buyer(Strategy):
+        def on_start(self):
+            self.submit("ru", "BUY", "OPEN", 3, 990)
+
+        def on_fill(self, fill):
+            self.submit_stop("ru", "BUY", "OPEN", 1, 1_020)
+
+    def rise_and_fall(market):
+        market.flash("ru", 30)
+        market.move("ru", -10)
+
+    market = Products()
+    market.start(Buyer, ["ru"], *WAIT, rise_and_fall, *WAIT)
+    assert market.held.total() == 3
+
+
+def test_a_restored_stop_sells_while_the_run_looks_for_its_first_bar():
+    market = Products()
+    market.start(holder(3), ["ru"], *WAIT)
+    market.during_query = [move(-30), move(30)]
+    market.start(type("Holder", (holder(3),), {"on_start": lambda _: None, "on_bar": print}), ["ru"], *WAIT)
+    assert not +market.held
+
+
+async def test_the_listener_passes_on_every_tick_that_it_does_not_return():
+    async def ticks(*indexes):
+        blank = dict.fromkeys(TickEvent.__struct_fields__)
+        for index in indexes:
+            yield TickEvent(**blank | {"instrument_id": NEW, "log_index": index})
+
+    skipped = []
+    listener = Listener(None, [NEW], skipped.append)
+    await listener._read(ticks(1, 2, 3))
+    (newest,), _ = listener.wait()
+    await listener._read(ticks(4))
+    assert ([tick.log_index for tick in skipped], newest.log_index) == ([1, 2], 3)
