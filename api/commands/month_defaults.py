@@ -11,7 +11,7 @@ from node.exchange.machine import Machine
 from node.exchange.types import MarginRule
 from node.terms.contract_months import Month, delivery_month, last_trading_day
 from node.terms.contracts import ContractsConfig
-from node.terms.listings import OTHER_PART, Exact, TermsConfig, date_of
+from node.terms.listings import CHARGES, OTHER_PART, Exact, TermsConfig, date_of
 from node.terms.products import shipped
 from node.terms.whole_market import limit_rate_of
 
@@ -23,7 +23,7 @@ def terms(context: ApiContext, product_id: str, digits: str, listing_day: date |
     table = context.policy.configured_product(product_id)
     defaults = _price_limits(product_id) if table is None else _of_table(context.machine, table, digits)
     defaults["expiry_day"] = _expiry_day(context, table, product_id, digits, listing_day)
-    return defaults
+    return defaults | _shipped_charges(product_id, defaults)
 
 
 def schedule(context: ApiContext, listing: Terms) -> SetSchedule | None:
@@ -63,6 +63,17 @@ def _of_table(machine: Machine, table: ContractsConfig, digits: str) -> dict[str
     if venue is not None and table.product in venue.margin_rules:  # all months of a product share one margin rule
         defaults["margin_rule"] = MarginRule(venue.margin_rules[table.product]).name.lower()
     return defaults
+
+
+def _shipped_charges(product_id: str, defaults: dict[str, Any]) -> dict[str, Any]:
+    """Return the product table's margins and fees that `defaults` lacks, so that a request can remove one part."""
+    product = shipped().products.get(product_id)
+    charges: dict[str, Any] = {}
+    for charge in CHARGES if product is not None else ():
+        parts = f"{charge}_rate", f"{charge}_amount"
+        if all(defaults.get(part) is None for part in parts):
+            charges |= {part: getattr(product, part) for part in parts}
+    return charges
 
 
 def _price_limits(product_id: str) -> dict[str, Any]:

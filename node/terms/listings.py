@@ -87,8 +87,8 @@ class TermsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     A margin or fee is the sum of a rate (a fraction of turnover) and an amount (money per lot). For a product in the
     built-in product table, the name, multiplier, tick, class, margin rule, margins and fees are optional. Setting
-    either the rate or the amount of a margin or fee replaces both of the table's values, but a 0 removes only the
-    part that it names. For other products, margins are required (0 is allowed) and fees default to 0.
+    either the rate or the amount of a margin or fee replaces both of the table's values, but a margin's 0 removes
+    only the part that it names. For other products, margins are required (0 is allowed) and fees default to 0.
     """
 
     product: Annotated[str, msgspec.Meta(pattern=PRODUCT_PATTERN)]
@@ -288,12 +288,14 @@ class InstrumentConfig(TermsConfig, frozen=True, kw_only=True):
     def _charge(self, of: str) -> tuple[int, int]:
         """Return the rate and the per-lot amount of a margin or fee.
 
-        A configured value above 0 replaces both of the built-in product table's. A 0 removes only its own part.
+        A configured value replaces both of the built-in product table's, so a fee of 0 is free. A margin is waived
+        only if both its parts are 0.
         """
         rate: Exact | None = getattr(self, f"{of}_rate")
         amount: Exact | None = getattr(self, f"{of}_amount")
         product = self.known_product
-        if product is not None and not (rate or amount):
+        is_replaced = bool(rate or amount) if of.startswith("margin") else (rate, amount) != (None, None)
+        if product is not None and not is_replaced:
             rate = getattr(product, f"{of}_rate") if rate is None else rate
             amount = getattr(product, f"{of}_amount") if amount is None else amount
         if rate is None and amount is None and of.startswith("margin"):

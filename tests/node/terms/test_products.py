@@ -189,18 +189,28 @@ def test_a_partial_charge_replaces_both_table_values():
 
 
 @pytest.mark.parametrize(
-    ("zeros", "margin_rate", "fee_amount"),
+    ("zeros", "margin_rate"),
     [
-        (("margin_long_amount", "open_rate"), 120_000_000, 30_000),
-        (("margin_long_rate", "open_amount"), 0, 0),
-        (("margin_long_rate", "margin_long_amount", "open_rate", "open_amount"), 0, 0),
+        (("margin_long_amount",), 120_000_000),
+        (("margin_long_rate",), 0),
+        (("margin_long_rate", "margin_long_amount"), 0),
     ],
 )
-def test_a_zero_removes_only_the_part_that_it_names(zeros, margin_rate, fee_amount):
+def test_a_zero_removes_only_the_part_of_a_margin_that_it_names(zeros, margin_rate):
     given = dict.fromkeys(zeros, 0)
     terms = config(instrument_id="SHFE.ni2703", product="ni", pre_settlement=120_000, **given).command()
     assert (terms.margin_long_rate, terms.margin_long_amount) == (margin_rate, 0)
-    assert (terms.open_rate, terms.open_amount) == (0, fee_amount)
+
+
+@pytest.mark.parametrize("others", [{}, {"open_amount": 5, "close_amount": 5}])
+@pytest.mark.parametrize("zero", ["close_today_rate", "close_today_amount"])
+@pytest.mark.parametrize("product", ["hc", "ni"], ids=["the table has a rate", "the table has an amount"])
+def test_a_fee_of_zero_is_free(product, zero, others):
+    contract = {"instrument_id": f"SHFE.{product}2703", "product": product, "pre_settlement": 3_000}
+    usual = config(**contract).command()
+    assert usual.close_today_rate or usual.close_today_amount
+    terms = config(**contract, **others, **{zero: 0}).command()
+    assert (terms.close_today_rate, terms.close_today_amount) == (0, 0)
 
 
 def test_a_margin_missing_from_the_table_must_be_set():

@@ -78,6 +78,13 @@ async def test_a_zero_does_not_bring_back_a_part_that_the_table_has_replaced(off
     assert terms["margin_long_rate"] == Decimal("0.2")
 
 
+async def test_a_zero_in_a_request_keeps_the_other_part_of_the_product_tables_fee(office, configure):
+    configure(TABLE)
+    usual = await create(office, "CFFEX.IF9112")
+    terms = await create(office, "CFFEX.IF9111", close_today_amount=0)
+    assert terms["close_today_rate"] == usual["close_today_rate"] > 0
+
+
 async def test_without_sessions_it_trades_around_the_clock(node, office, configure):
     configure(TABLE + 'sessions = "product"')
     assert (await create(office, "CFFEX.IF9112"))["volume_max"] == 20
