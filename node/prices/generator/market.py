@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 import random
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from typing import Final, NamedTuple
@@ -223,7 +223,7 @@ class _Product:
         if self.is_closed:  # the price stands still outside trading hours
             steps, elapsed_ns, self._opened_step, self.is_closed = 1, now.step_ns, now.step - 1, False
         self.moment, self._ranks = now, months.ranks
-        self.months = {one.instrument_id: self._month(state, months, one) for one in instruments}
+        self.months = dict(self._followed_months(state, months))
         if started and not steps:
             return
         self._profile = profile = of_product(state, months.product, instruments[0])
@@ -258,6 +258,23 @@ class _Product:
         elif forced:  # a book that a scenario locked opens again when it ends
             path.log_return += min(0.0, self._gap(months.busiest, 1)) - min(0.0, self._gap(months.busiest, -1))
 
+    def _followed_months(self, state: State, months: Months) -> Iterator[tuple[str, _Month]]:
+        """Yield the months whose prices move. A suspended month moves unseen, and so resumes beside its neighbours."""
+        for instrument in months.listed:
+            name = instrument.instrument_id
+            if instrument in months.trading:
+                yield name, self._month(state, months, instrument)
+            elif (month := self.months.get(name)) is not None:
+                month.quoted = (self.moment.step - 1, *month.quoted[1:])  # it has no volume to make up for
+                yield name, month
+
+    def _neighbours_change(self, months: Months) -> float | None:
+        """Return the price of the busiest month that was already trading, relative to its previous settlement price."""
+        for instrument in (months.busiest, *months.trading):
+            if instrument.instrument_id in self.months and instrument.played is not None:
+                return instrument.played.price_ticks / instrument.pre_settlement_ticks
+        return None
+
     def _month(self, state: State, months: Months, instrument: Instrument) -> _Month:
         month = self.months.get(instrument.instrument_id)
         if month is not None and month.continues(instrument):
@@ -266,7 +283,9 @@ class _Product:
         awaited = any(
             one.status != Status.FINISHED and one.includes(instrument) for one in state.contests.by_id.values()
         )
-        if played is not None and (instrument.contested or awaited or is_quoted(instrument)):
+        if month is None and played is not None and (change := self._neighbours_change(months)):
+            price = round(instrument.pre_settlement_ticks * change)  # it was suspended before this market began
+        elif played is not None and (instrument.contested or awaited or is_quoted(instrument)):
             price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these
         elif played is not None or (instrument.day_volume and not awaited):
             price = instrument.last_ticks

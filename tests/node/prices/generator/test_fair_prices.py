@@ -1,4 +1,4 @@
-"""Neither a generated book's sizes nor a restart of the generator tells a trader where the price will go."""
+"""Neither a generated book's sizes, nor a restart or a suspension tells a trader where the price will go."""
 
 import math
 import random
@@ -7,9 +7,11 @@ from statistics import fmean, stdev
 import pytest
 
 from node.exchange import commands
+from node.exchange.markets.generator_state import TREND
+from node.exchange.types import InstrumentStatus
 from node.prices.generator.book import GeneratedBook
 from node.prices.generator.market import GeneratedMarket
-from node.prices.generator.profile import Profile
+from node.prices.generator.profile import STEP_NS, Profile
 from tests.node.exchange.driver import Driver, copper
 
 NO_LIMITS = (1, 10**9)
@@ -68,3 +70,34 @@ def test_restarts_after_a_settlement_move_prices_by_nothing_on_average(steps):
         for _ in range(steps - 1):
             closing = quote(market)
     assert abs(t_statistic(moves)) < 3
+
+
+@pytest.mark.parametrize("has_new_leader", [False, True])
+@pytest.mark.parametrize("suspended", ["SHFE.cu3001", "SHFE.cu3002"])
+def test_a_month_that_was_suspended_during_a_trend_resumes_beside_its_neighbours(suspended, has_new_leader):
+    exchange = Driver(*(copper(f"SHFE.cu30{month:02}", expiry_day=20300015 + month * 100) for month in (1, 2, 3)))
+    exchange.begin_day()
+    exchange.do(commands.SetGenerator(True, 1))
+    machine = exchange.machine
+    market = GeneratedMarket(1)
+    now_ns = machine.time_ns
+
+    def prices_after(steps):
+        nonlocal now_ns
+        for _ in range(steps):
+            now_ns += STEP_NS
+            for snapshot in market.step(machine, now_ns, machine.instruments):
+                exchange.do(snapshot)
+        return {name: month.played.price_ticks for name, month in machine.instruments.items()}
+
+    before = prices_after(2)
+    exchange.do(commands.SetInstrumentStatus(suspended, InstrumentStatus.SUSPENDED))
+    exchange.do(commands.SetScenario("SHFE.cu", TREND, 30_000, 10))
+    assert prices_after(25)[suspended] == before[suspended]
+    if has_new_leader:
+        market = GeneratedMarket(1)
+        prices_after(2)
+    exchange.do(commands.SetInstrumentStatus(suspended, InstrumentStatus.ACTIVE))
+    changes = [price / before[name] - 1 for name, price in prices_after(1).items()]
+    assert min(changes) > 0.02
+    assert max(changes) - min(changes) < 0.001
