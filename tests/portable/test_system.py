@@ -207,6 +207,21 @@ async def test_a_dropped_reply_disconnects_the_clients_of_that_port_only():
         await stream.aclose()
 
 
+async def test_a_fault_reaches_the_running_exchange_of_up_play(tmp_path):
+    async def handle(request, *, task_status):
+        task_status.started("done")
+
+    (tmp_path / "play-0123456789ab").mkdir()
+    running = tmp_path / "play-ba9876543210"
+    running.mkdir()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(fault_socket.serve, running, fault_socket.UP, handle)
+        await trio.testing.wait_all_tasks_blocked()
+        request = fault_socket.Request("kill", "n1", 1)
+        assert await trio.to_thread.run_sync(fault_socket.ask, tmp_path, request) == "done"
+        nursery.cancel_scope.cancel()
+
+
 async def test_the_fault_port_obeys_only_those_who_can_read_its_token(tmp_path):
     injected = []
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
@@ -14,6 +15,7 @@ import msgspec
 import trio
 
 from node.host.errors import LocalClusterError, OperatorError
+from node.prices.playback.exchanges import PREFIX
 from node.server.up_hooks import fault_port
 
 log = logging.getLogger(__name__)
@@ -60,7 +62,7 @@ def ask(data_dir: Path, request: Request) -> str:
     """Have a fault injected, and return its description. Raises LocalClusterError."""
     owner = UP if request.fault in ("kill", "pause") else request.node
     try:
-        answer = fault_port.ask(data_dir, owner, msgspec.json.encode(request), TIMEOUT_S)
+        answer = _ask_running_exchange(data_dir, owner, msgspec.json.encode(request))
         reply = msgspec.json.decode(answer, type=_Reply)
     except ConnectionRefusedError, FileNotFoundError:
         raise LocalClusterError(
@@ -71,3 +73,11 @@ def ask(data_dir: Path, request: Request) -> str:
     if reply.is_error:
         raise LocalClusterError(reply.text)
     return reply.text
+
+
+def _ask_running_exchange(data_dir: Path, owner: str, message: bytes) -> bytes:
+    """Ask the exchange in `data_dir`, or else that of `up --play`, which has a directory of its own there."""
+    for directory in (data_dir, *sorted(data_dir.glob(f"{PREFIX}*/"))):
+        with suppress(ConnectionRefusedError, FileNotFoundError):
+            return fault_port.ask(directory, owner, message, TIMEOUT_S)
+    raise ConnectionRefusedError
