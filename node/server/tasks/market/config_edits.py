@@ -24,6 +24,7 @@ from node.exchange.contracts.listing import ENDED
 from node.exchange.machine import Machine
 from node.host.config.loader import ClusterConfig
 from node.host.runtime.clock import Clock
+from node.prices.playback import opening
 from node.server.tasks.market import config_differences as edits
 from node.server.tasks.market.config_differences import Difference, Table
 from node.server.tasks.market.rollover import holidays_of, trading_day
@@ -90,6 +91,9 @@ class ConfigEdits:
 
     async def run(self, replica: Replica) -> None:
         await replica.wait_ready()
+        is_played = opening.is_requested(self._config)  # its recording decides some terms
+        while is_played and not self._machine.playback.recorded_time:  # noqa: ASYNC110 (no event tells of its start)
+            await trio.sleep_until(next_tick(POLL_S))
         await self.compare()
         for text in self._warnings:
             log.warning(text)

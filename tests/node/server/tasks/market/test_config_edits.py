@@ -3,9 +3,11 @@
 import re
 import shlex
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
+import trio
 from msgspec.structs import replace
 
 from api.commands.admin import modify_instrument
@@ -19,6 +21,7 @@ from node.exchange.levels.rules import NEWEST
 from node.host.config import default
 from node.host.config.loader import config_of
 from node.host.security import certificates
+from node.prices.playback import opening
 from node.server.tasks.market.bootstrap import raise_rules_commands
 from node.server.tasks.market.config_edits import FILE, ConfigEdits
 from node.server.tasks.market.rollover import schedules_due
@@ -240,3 +243,15 @@ async def test_a_products_change_is_not_reported_after_a_restore(node):
     node.modify("SHFE.cu", "volume_max=20")
     (node.config.node_dir("n1") / FILE).unlink()
     assert await node.start(COPPER + "volume_max = 9") == []
+
+
+async def test_a_new_exchange_of_up_play_is_compared_only_once_its_recording_has_started(node, autojump_clock):
+    (node.config.data_dir / opening.FILE).touch()
+    task = ConfigEdits(node.config, "n1", node.machine, SimpleNamespace(wall_ns=lambda: node.now_ns))
+    task.compare = AsyncMock()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(task.run, AsyncMock())
+        await trio.sleep(10)
+        task.compare.assert_not_awaited()
+        node.machine.playback.recorded_time = True
+    task.compare.assert_awaited_once()
