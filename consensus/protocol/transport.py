@@ -86,6 +86,8 @@ class Transport(PySyncObjTransport):  # type: ignore[misc]
     awaits.
     """
 
+    ready = True  # PySyncObj asks twice in each tick
+
     def __init__(
         self,
         peer_set: PeerSet,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -43,6 +44,25 @@ async def test_followers_that_pause_between_entries_apply_everything_in_order(tm
             await nodes.submit(sent[-1])
         await nodes.agree()
         assert [machine.commands for machine in nodes.machines.values()] == [sent] * 3
+
+
+@pytest.mark.parametrize("count", [1, 3])
+async def test_spare_work_runs_on_every_node_but_never_before_a_step_that_is_wanted(tmp_path, count):
+    async with cluster(tmp_path, count) as nodes:
+        await nodes.start()
+        wanted = {}
+
+        def work(name, pauses):
+            wanted.setdefault(name, set()).add(nodes.replicas[name]._woken is not None)
+            pauses()
+
+        for name, replica in nodes.replicas.items():
+            replica.spare_work = partial(work, name)
+        for _ in range(20):
+            await nodes.submit(b"x")
+        await nodes.agree()
+        assert not any(True in seen for seen in wanted.values())
+        assert count == 1 or wanted.keys() == nodes.replicas.keys()
 
 
 async def test_a_stopped_replica_keeps_its_members_for_the_requests_in_progress(tmp_path: Path) -> None:
