@@ -10,7 +10,6 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from api.limits.defaults import ROWS_PER_REQUEST
 from node.exchange.types import TEXT_MAX
 
 ORIGINS_MAX: Final = 100
@@ -19,6 +18,9 @@ WORKERS_MAX: Final = 16
 AUTO: Final = r"^auto$"
 DIRECTORY: Final = r"^(/[^\x00]*)?$"  # an absolute path, or empty
 PASSWORD_COST_MIN: Final = 10  # below this, a stolen hash is too easy to crack
+# See `api.limits.request_cost`. At 500 requests per second, this many rows per request use 10% of
+# the node's thread.
+ROWS_PER_REQUEST: Final = 40
 
 CtpFront = Annotated[str, msgspec.Meta(pattern=r"^tcp://[^\s/]{1,200}:[0-9]{1,5}$")]
 

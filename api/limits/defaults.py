@@ -31,8 +31,6 @@ LINGER_S: Final = 1.0  # how long unwanted input is drained before a REST connec
 RETRY_MS: Final = 100
 BURST_S: Final = 2.0  # a bucket holds this many seconds' worth of tokens
 CANCELS_PER_ORDER: Final = 2  # every order can be modified and cancelled, even at the full order rate
-# See `api.limits.request_cost`; at 500 requests per second, this many rows per request use 10% of the node's thread.
-ROWS_PER_REQUEST: Final = 40
 # The budget for repeated FIX subscriptions, as a share of the row rate. One log entry can spend its whole burst.
 UPDATE_ROWS_SHARE: Final = 0.25
 BUCKETS_MAX: Final = 100_000  # users or addresses tracked; the least recently used is evicted

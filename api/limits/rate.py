@@ -9,8 +9,9 @@ from collections.abc import Callable
 import trio
 
 from api.errors import TOO_MANY_REQUESTS, ApiError
-from api.limits.defaults import BUCKETS_MAX, BURST_S, CANCELS_PER_ORDER, ROWS_PER_REQUEST, UPDATE_ROWS_SHARE
+from api.limits.defaults import BUCKETS_MAX, BURST_S, CANCELS_PER_ORDER, UPDATE_ROWS_SHARE
 from api.limits.loop_load import LoopLoad
+from api.settings import ROWS_PER_REQUEST
 
 
 class CachedResponse:
