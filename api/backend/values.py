@@ -98,6 +98,15 @@ class MarketSnapshot(Contract, frozen=True, gc=False):
         return self.day_turnover_ticks * self.tick_value
 
 
+def daily_statistics(market: MarketSnapshot) -> tuple[int, ...]:
+    """Return an instrument's daily statistics. A feed compares them with those that it last sent."""
+    return (
+        market.last_ticks, market.day_open_ticks, market.day_high_ticks, market.day_low_ticks, market.day_volume,
+        market.day_turnover_ticks, market.open_interest, market.settlement_ticks, market.pre_close_ticks,
+        market.pre_settlement_ticks, market.pre_open_interest,
+    )  # fmt: skip
+
+
 class Details(msgspec.Struct, frozen=True, gc=False):
     """Trading costs and hours of an instrument. Amounts are money units per lot at the last settlement price."""
 

@@ -19,7 +19,7 @@ from api.backend.access import authorize
 from api.backend.fix.gateway import FixGateway
 from api.backend.interface import Backend
 from api.backend.queries import Book, MarketSnapshotOf, PrepareQuotes, ResolveInstrument
-from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot
+from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot, daily_statistics
 from api.errors import ApiError, Forbidden
 from api.fix import instruments
 from api.fix.conflation import Conflation
@@ -28,7 +28,6 @@ from api.fix.order_messages import text_of
 from api.identity import actions
 from api.limits import request_cost
 from api.limits.quote_wait import QuoteWait, batches
-from api.render.book import statistics
 from api.render.objects import PHASES, Level, trade_id
 from api.sockets.cork import CORK
 from api.sockets.fanout import Fanout
@@ -135,7 +134,7 @@ class Feed:
         if not self.left_out and self._fanout.delivered >= self._posted_to:
             self._trades.clear()
         entries = self._entries(before, trades) if self.subscriptions else {}
-        if any(entries.values()) or (entries and statistics(before) != statistics(market)):
+        if any(entries.values()) or (entries and daily_statistics(before) != daily_statistics(market)):
             self._fanout.post(self, BookChange(before, market, self._trade_count, entries, {}))
             self._posted_to = self._fanout.posted
         self._trade_count += len(trades)
@@ -195,7 +194,7 @@ class Feed:
 
 def _restates(subscription: Subscription, change: BookChange) -> bool:
     """Return True if a subscription's statistics have changed without a trade, as at a settlement or a bust."""
-    if change.entries[TRADE] or statistics(change.before) == statistics(change.after):
+    if change.entries[TRADE] or daily_statistics(change.before) == daily_statistics(change.after):
         return False
     return _statistics_entries(subscription, change.before) != _statistics_entries(subscription, change.after)
 

@@ -20,7 +20,6 @@ from collections.abc import Sequence
 from typing import Any, Final, Literal
 from zlib import crc32
 
-from api.backend.values import MarketSnapshot
 from api.render.objects import Level as InTicks
 from api.render.objects import Listed, Number, Traded, money, price
 from node.exchange.contracts.instruments import Instrument
@@ -81,12 +80,3 @@ def body_fields(instrument: Traded, bids: list[Level], asks: list[Level], seq: i
         "asks": level_bodies(asks),
         "checksum": checksum(bids, asks),
     }
-
-
-def statistics(market: MarketSnapshot) -> tuple[int, ...]:
-    """Return an instrument's daily statistics. A feed compares them with those that it last sent."""
-    return (
-        market.last_ticks, market.day_open_ticks, market.day_high_ticks, market.day_low_ticks, market.day_volume,
-        market.day_turnover_ticks, market.open_interest, market.settlement_ticks, market.pre_close_ticks,
-        market.pre_settlement_ticks, market.pre_open_interest,
-    )  # fmt: skip

@@ -15,7 +15,7 @@ import msgspec
 
 from api.backend.interface import Backend
 from api.backend.queries import MarketSnapshotOf, TradingDay
-from api.backend.values import Announced, BookUpdate, Changed, MarketSnapshot
+from api.backend.values import Announced, BookUpdate, Changed, MarketSnapshot, daily_statistics
 from api.render import book
 from api.render import objects as render
 from api.render.objects import money, price, public_trade
@@ -170,7 +170,7 @@ def _tick_values(now: MarketSnapshot) -> tuple[object, ...]:
     """Return what a tick is made of, which is cheaper to compare than the message."""
     bid = now.bids[0][:2] if now.bids else None
     ask = now.asks[0][:2] if now.asks else None
-    return bid, ask, book.statistics(now)
+    return bid, ask, daily_statistics(now)
 
 
 def _tick(now: MarketSnapshot, played: bool = False) -> Broadcast:
