@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from api.backend import requests
 from api.backend.access import authorize
-from api.backend.fix.client_ids import ClientIds, Earlier, is_resent
+from api.backend.fix.client_ids import ClientIds, Earlier
 from api.backend.fix.gateway import FixGateway
 from api.backend.fix.reports import Execution
 from api.backend.fix.streams import Stream
@@ -23,6 +23,7 @@ from api.backend.queries import ResolveInstrument
 from api.backend.values import Caller, Contract
 from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus
 from api.fix import instruments, order_messages
+from api.fix.logon import CLOCK_SKEW_S_MAX
 from api.fix.messages import Message, parse, routed, timestamp
 from api.fix.plain_orders import PlainOrders
 from api.fix.reports import execution_report
@@ -47,6 +48,11 @@ STALE_S: Final = 0.25  # stop reading once a batch has waited this long
 SHED_PAUSE_S: Final = 0.02  # stop reading for this long after rejecting orders for overload or a rate limit
 DEBT_S: Final = 0.25  # stop reading once the budget for rejections is overdrawn by this much time
 POLL_S: Final = 0.005
+
+
+def is_resent(message: Message) -> bool:
+    """Return True if a message has PossDupFlag or PossResend."""
+    return "Y" in (message.get("43"), message.get("97"))
 
 
 class Batch:
@@ -105,7 +111,8 @@ class OrderEntry:
     def take(self, message: Message) -> None:
         """Add a FIX order message to the batch for the next Raft proposal. Raises InvalidMessage."""
         kind, name = message["35"], message.identifier("11")
-        earlier = self._ids.earlier(message)
+        resent = is_resent(message)
+        earlier = self._original_of(message) if resent else self._ids.earlier(message["11"])
         try:
             commands = self._commands(message, earlier)
         except ApiError as error:
@@ -116,7 +123,7 @@ class OrderEntry:
         if kind == "q":
             self._ids.pending.add(name)
         elif earlier is None:
-            commands = [self._ids.reserve(name, commands[0], resent=is_resent(message))]
+            commands = [self._ids.reserve(name, commands[0], resent=resent)]
         else:
             if not earlier.is_same(commands[0]):
                 self.reply(self._rejection(message, _reused(message)))
@@ -198,6 +205,12 @@ class OrderEntry:
     async def repay(self) -> None:
         await self._gateway.rejections.cleared(self._caller.user_id)
         self._owes = False
+
+    def _original_of(self, message: Message) -> Earlier | None:
+        """Return the executed request that has a resent message's ClOrdID, if any."""
+        first_sent_s = message.seconds("122" if message.get("43") == "Y" else "60")
+        first_sent_ns = (first_sent_s - CLOCK_SKEW_S_MAX) * 10**9
+        return self._ids.earlier(message["11"], first_sent_ns=first_sent_ns, any_session=message.get("97") == "Y")
 
     def _commands(self, message: Message, earlier: Earlier | None) -> list[Command]:
         kind, caller, gateway = message["35"], self._caller, self._gateway

@@ -18,8 +18,6 @@ from msgspec.structs import astuple
 
 from api.backend.fix.gateway import FixGateway
 from api.backend.fix.streams import Stream
-from api.fix.logon import CLOCK_SKEW_S_MAX
-from api.fix.messages import Message
 from node.exchange.codec import encode_command
 from node.exchange.commands import (
     CancelFixOrder,
@@ -57,11 +55,6 @@ def _without_key(command: Command) -> Command:
     return converted
 
 
-def is_resent(message: Message) -> bool:
-    """Return True if a message has PossDupFlag or PossResend."""
-    return "Y" in (message.get("43"), message.get("97"))
-
-
 class ClientIds:
     """The ClOrdIDs of one FIX connection. Call `close` when it ends."""
 
@@ -77,21 +70,23 @@ class ClientIds:
     def close(self) -> None:
         self._gateway.forget_pending(self._stream.user_id, self._stream.name)
 
-    def earlier(self, message: Message) -> Earlier | None:
-        """Return the executed request that has this message's ClOrdID, unless that id is free again."""
-        name, stream = message["11"], self._stream
+    def earlier(self, name: str, *, first_sent_ns: int | None = None, any_session: bool = False) -> Earlier | None:
+        """Return the executed request that has this ClOrdID, unless that id is free again.
+
+        For a resent request, `first_sent_ns` is the earliest time at which its first copy can have been sent.
+        """
+        stream = self._stream
         since_ns = self._gateway.streams.day_began_ns
         complete_ns = stream.ids_from_ns
-        if is_resent(message):  # its first copy may be from an earlier day, or from a session that was deleted
-            first_sent_s = message.seconds("122" if message.get("43") == "Y" else "60")
-            since_ns = min(since_ns, (first_sent_s - CLOCK_SKEW_S_MAX) * 10**9)
+        if first_sent_ns is not None:  # the first copy may be from an earlier day, or from a session that was deleted
+            since_ns = min(since_ns, first_sent_ns)
             complete_ns = max(complete_ns, stream.created_ns)
         used = stream.ids.get(name)
         known = [Earlier(*used)] if used else []
         # A user can have 1,000 accounts, so they are searched only if a match could count below.
         if not used and (self._has_gaps() or complete_ns >= since_ns or name in stream.live):
             known = self._from_accounts(name, complete_ns)
-        if message.get("97") == "Y":  # or from another session, for which this one stands in
+        if any_session:  # or from another session, for which this one stands in
             known += sorted(self._from_anywhere(name), key=lambda one: -one.time_ns)
         for found in known:
             if found.time_ns >= since_ns or found.order_id == stream.live.get(name):
