@@ -15,6 +15,7 @@ from chaos.sim.node import SimNode
 from consensus.core import Core
 from consensus.flow_control import fanout
 from consensus.monitoring import health
+from consensus.ports import STALLED_S
 from tests.consensus.manual_cluster import HEARTBEAT_MS, Simulation
 
 
@@ -209,6 +210,26 @@ def test_a_follower_applies_each_entry_when_it_has_synced_the_next_and_needs_few
     assert 2 <= len(full_steps) <= 4
     steady.advance(0.02)
     assert [len(node.machine.commands) for node in steady.followers] == [50, 50]
+
+
+def test_a_busy_follower_stays_current_although_it_applies_only_in_short_steps(steady: Steady) -> None:
+    """Its full steps come with new entries, which the other follower has helped to commit already."""
+    simulation, leader = steady.simulation, steady.leader
+    follower = steady.followers[0]
+    end = simulation.clock() + 2 * STALLED_S
+    while simulation.clock() < end:
+        steady.propose()
+        steady.advance(2 * fanout.HEDGE_S, stalled=follower)
+        steady.advance(HEARTBEAT_MS / 1000, stalled=follower)
+        simulation.deliver(leader.name, follower.name, 99)
+        follower.start_sync()
+        follower.step()
+        follower.finish_sync()
+        follower.step()
+        simulation.collect()
+        simulation.deliver(follower.name, leader.name, 99)
+        assert len(follower.machine.commands) == len(steady.outcomes)
+        assert follower.core.status(None).is_current
 
 
 def test_a_follower_with_a_hung_disk_applies_nothing_and_notices_the_wait(steady: Steady) -> None:
