@@ -157,8 +157,15 @@ async def _on_leader(
             why = "no leader is known yet"
         if trio.current_time() >= deadline:
             raise unavailable(why)
-        with services.forwarding.enter(request.address):
+        with _forwarding_slot(services, route, request):
             await leadership.next_leader()
+
+
+def _forwarding_slot(services: Services, route: Route, request: HttpRequest) -> AbstractContextManager[None]:
+    """Reserve a slot for a request that is forwarded, or waits for a leader. Raises Unavailable if none is free."""
+    may_wait = route.query is ChangesQuery and request.arguments.get("wait_ms", "0") != "0"
+    slots = services.forwarded_waits if may_wait else services.forwarding
+    return slots.enter(request.address)
 
 
 async def _forward(services: Services, route: Route, request: HttpRequest, trace: Trace | None) -> HttpResponse:
@@ -167,9 +174,7 @@ async def _forward(services: Services, route: Route, request: HttpRequest, trace
         request = dataclasses.replace(request, traceparent=trace.traceparent)
     mutating = route.access is Access.WRITE
     send = partial(services.forwarder.to_leader, request, mutating=mutating, may_stream=route.produces != JSON)
-    may_wait = route.query is ChangesQuery and request.arguments.get("wait_ms", "0") != "0"
-    slots = services.forwarded_waits if may_wait else services.forwarding
-    with slots.enter(request.address):
+    with _forwarding_slot(services, route, request):
         # The leader cancels a long query when its client disconnects, so pass the disconnect on.
         return _relayed(services, await (send() if route.method == "GET" or mutating else while_connected(send)))
 

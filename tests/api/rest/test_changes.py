@@ -7,11 +7,16 @@ import sqlite3
 from contextlib import closing
 from decimal import Decimal
 from functools import partial
+from unittest import mock
 
 import pytest
 import trio
 
 from api import server, services
+from api.http import dispatch
+from api.http.forwarding import Forwarder
+from api.http.messages import NotDelivered
+from api.leader import Leadership
 from examples import sqlite_copy
 from node.exchange.commands import Deposit, OpenAccount, RaiseRules, RevokeTokens, SetRoles
 from node.exchange.levels.rules import LEVELS
@@ -127,6 +132,32 @@ async def test_forwarded_consumers_keep_no_other_request_out(tmp_path, monkeypat
             http.headers.update(leader.headers(alice))
             nursery.start_soon(http.get, f"{PATH}?after={cursor}&wait_ms=30000")
             await until_waiting(leader)
+            assert (await http.get("/api/auth/me")).status_code == 200
+            nursery.cancel_scope.cancel()
+
+
+@pytest.mark.integration
+async def test_consumers_who_wait_for_a_new_leader_keep_no_other_request_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(services, "FORWARDED_MAX", 1)
+    monkeypatch.setattr(dispatch, "LEADER_WAIT_S", 600.0)
+    is_held = trio.Event()
+
+    async def wait_for_ever(_):
+        is_held.set()
+        await trio.sleep_forever()
+
+    async with exchange(tmp_path, 3, forward_to_leader=True) as cluster, trio.open_nursery() as nursery:
+        leader = await cluster.leader()
+        follower, _ = await cluster.followers()
+        alice, _ = await leader.add_trader("alice")
+        async with client(follower) as http:
+            http.headers.update(leader.headers(alice))
+            with (
+                mock.patch.object(Forwarder, "to_leader", side_effect=NotDelivered("it is no longer the leader")),
+                mock.patch.object(Leadership, "next_leader", wait_for_ever),
+            ):
+                nursery.start_soon(http.get, f"{PATH}?wait_ms=30000")
+                await is_held.wait()
             assert (await http.get("/api/auth/me")).status_code == 200
             nursery.cancel_scope.cancel()
 
