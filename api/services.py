@@ -25,7 +25,7 @@ from api.identity.unknown_users import UnknownUsers
 from api.leader import Leadership
 from api.limits.concurrency import ConcurrencyLimiter
 from api.limits.connections import Connections
-from api.limits.defaults import CONSUMER_RETRY_MS, FORWARDED_MAX, METRICS_S, WAITING_CONSUMERS_MAX
+from api.limits.defaults import CONSUMER_RETRY_MS, FORWARDED_MAX, FORWARDED_WAITS_MAX, METRICS_S
 from api.limits.rate import CachedResponse, Rates
 from api.monitoring.elections import Elections
 from api.queries.all_accounts import AccountScanner
@@ -76,7 +76,7 @@ class Services:
     # Apart from `forwarding`, so that waiting consumers of the change feed cannot keep orders out.
     forwarded_waits: ConcurrencyLimiter = field(
         default_factory=lambda: ConcurrencyLimiter(
-            "forwarded requests wait for changes", WAITING_CONSUMERS_MAX, retry_ms=CONSUMER_RETRY_MS
+            "forwarded requests wait for changes", FORWARDED_WAITS_MAX, retry_ms=CONSUMER_RETRY_MS
         )
     )
     metrics: CachedResponse = field(default_factory=lambda: CachedResponse(METRICS_S, time.monotonic))

@@ -21,7 +21,16 @@ from msgspec.structs import replace
 
 from api.audit.origin import origin_of
 from api.cancellation import while_connected
-from api.errors import NOT_LEADER, REDIRECT_HINT, ApiError, Forbidden, Internal, Unauthenticated
+from api.errors import (
+    NOT_LEADER,
+    OVERLOADED,
+    REDIRECT_HINT,
+    ApiError,
+    Forbidden,
+    Internal,
+    Unauthenticated,
+    Unavailable,
+)
 from api.http.content_encoding import negotiate
 from api.http.messages import HttpRequest, HttpResponse, NotDelivered, unavailable
 from api.http.origins import cors_headers
@@ -29,9 +38,9 @@ from api.http.paths import absolute_path
 from api.identity import forwarded, node_tokens
 from api.identity.client_address import client_behind
 from api.identity.principal import Principal, authenticate
-from api.limits import dead_credentials, request_cost
+from api.limits import dead_credentials, files, request_cost
 from api.limits.connections import mark_known
-from api.limits.defaults import LEADER_WAIT_S
+from api.limits.defaults import CONSUMER_RETRY_MS, LEADER_WAIT_S
 from api.monitoring.health import passes_transfers_on, staleness_ms
 from api.ports import Trace
 from api.queries import history_pages
@@ -163,9 +172,12 @@ async def _on_leader(
 
 def _forwarding_slot(services: Services, route: Route, request: HttpRequest) -> AbstractContextManager[None]:
     """Reserve a slot for a request that is forwarded, or waits for a leader. Raises Unavailable if none is free."""
-    may_wait = route.query is ChangesQuery and request.arguments.get("wait_ms", "0") != "0"
-    slots = services.forwarded_waits if may_wait else services.forwarding
-    return slots.enter(request.address)
+    if route.query is not ChangesQuery or request.arguments.get("wait_ms", "0") == "0":
+        return services.forwarding.enter(request.address)
+    if not files.has_room():  # so many long requests would not fit into the reserve
+        text = "this node has reached its open-file limit"
+        raise Unavailable(OVERLOADED, text, retry="after_ms", retry_after_ms=CONSUMER_RETRY_MS)
+    return services.forwarded_waits.enter(request.address)
 
 
 async def _forward(services: Services, route: Route, request: HttpRequest, trace: Trace | None) -> HttpResponse:

@@ -38,7 +38,7 @@ async def tunnel_to_leader(services: Services, stream: ClientStream, address: st
     if signed and services.backend.ask(ForwardedFrom([signed])):
         await send_error(stream, service_unavailable("the socket was forwarded to a node that is not the leader"))
         return
-    if not files.has_room_beside(stream.socket.fileno()):
+    if not files.has_room():
         context.monitoring.server_errors.count(NO_FILES)
         await send_error(stream, service_unavailable("this node has reached its open-file limit"))
         return

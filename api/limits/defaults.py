@@ -10,6 +10,7 @@ from typing import Final
 REQUESTS_IN_FLIGHT_MAX: Final = 512
 WAITING_CONSUMERS_MAX: Final = 1_024  # requests that wait for the change feed; they do not count as in flight
 USER_WAITING_CONSUMERS_MAX: Final = 16
+FORWARDED_WAITS_MAX: Final = 1_536  # more than a leader lets wait, so that it still serves ready changes
 CONSUMER_RETRY_MS: Final = 3_000  # long, because consumers retry for ever, and each refusal costs CPU time
 UPLOADS_MAX: Final = 512  # plus a third in spare and reserved slots; each may hold `body_bytes_max` of memory
 ADDRESS_UPLOADS_MAX: Final = 128  # per address, or per user if authenticated

@@ -26,12 +26,12 @@ def connections_allowed(*, hard: bool = False) -> int:
     return files - min(RESERVED_MAX, files // 4)
 
 
-def has_room_beside(descriptor: int) -> bool:
+def has_room() -> bool:
     """Return True if an open connection may take a second file."""
     if sys.platform == "win32":
         return True
     try:
-        os.close(lowest_free := os.dup(descriptor))
+        os.close(lowest_free := os.open(os.devnull, os.O_RDONLY))
     except OSError:
         return False
     return lowest_free < connections_allowed()

@@ -259,8 +259,8 @@ LIMITS: Final = (
     LimitSpec("waiting_consumers", "requests that wait for the change feed", NODE, defaults.WAITING_CONSUMERS_MAX,
               _when_full(defaults.WAITING_CONSUMERS_MAX)),
     LimitSpec("forwarded_waits", "forwarded requests that wait for the change feed", NODE,
-              defaults.WAITING_CONSUMERS_MAX,
-              f"{OVERLOADED}; {concurrency.spare(defaults.WAITING_CONSUMERS_MAX)} extra slots are for addresses with "
+              defaults.FORWARDED_WAITS_MAX,
+              f"{OVERLOADED}; {concurrency.spare(defaults.FORWARDED_WAITS_MAX)} extra slots are for addresses with "
               f"fewer than {concurrency.LIGHT_USER_SLOTS}"),
     LimitSpec("own_waiting_consumers", "requests that wait for the change feed", USER,
               defaults.USER_WAITING_CONSUMERS_MAX, OVERLOADED),

@@ -164,12 +164,12 @@ async def test_waiting_connections_leave_room_for_a_second_file_each(monkeypatch
         allowed = last.socket.fileno() + 40
         monkeypatch.setattr(files, "connections_allowed", lambda: allowed)
         await stack.enter_async_context(await paced.accept())
-        assert files.has_room_beside(last.socket.fileno())
+        assert files.has_room()
         seconds = [stack.enter_context(one.dup()).fileno() for one in paced._waiting]
         assert len(seconds) > 10 and max(seconds) <= allowed + 1
         while stack.enter_context(socket.socket()).fileno() < allowed:
             pass
-        assert not files.has_room_beside(last.socket.fileno())
+        assert not files.has_room()
 
 
 async def test_fewer_tasks_run_in_one_pass_if_they_are_slow(mock_clock):

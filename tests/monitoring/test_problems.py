@@ -344,7 +344,7 @@ async def test_a_follower_has_other_settings_and_refuses_sockets(start, shown, m
         follower.parts.settings._config = cluster.config
         await until(lambda: "settings_differ" not in kinds(leader))
 
-        monkeypatch.setattr(files, "has_room_beside", lambda _: False)
+        monkeypatch.setattr(files, "has_room", lambda: False)
         minute = 0
         follower.context.monitoring.server_errors._now_s = lambda: minute * 60
         url = cluster.config.node(follower.context.node).api_url + "/ws/diff"

@@ -17,6 +17,8 @@ from api.http import dispatch
 from api.http.forwarding import Forwarder
 from api.http.messages import NotDelivered
 from api.leader import Leadership
+from api.limits import defaults, files
+from api.limits.concurrency import reserved, spare
 from examples import sqlite_copy
 from node.exchange.commands import Deposit, OpenAccount, RaiseRules, RevokeTokens, SetRoles
 from node.exchange.levels.rules import LEVELS
@@ -160,6 +162,26 @@ async def test_consumers_who_wait_for_a_new_leader_keep_no_other_request_out(tmp
                 await is_held.wait()
             assert (await http.get("/api/auth/me")).status_code == 200
             nursery.cancel_scope.cancel()
+
+
+@pytest.mark.integration
+async def test_a_follower_lets_the_leader_decide_who_may_wait_unless_it_lacks_files(tmp_path, monkeypatch):
+    limit = defaults.WAITING_CONSUMERS_MAX
+    with mock.patch.object(server, "ApiServer", wraps=server.ApiServer) as servers:
+        async with exchange(tmp_path, 3, forward_to_leader=True) as cluster:
+            leader = await cluster.leader()
+            follower, _ = await cluster.followers()
+            alice, _ = await leader.add_trader("alice")
+            for call in servers.call_args_list:
+                for _ in range(limit + spare(limit) + reserved(limit)):  # all that the leader lets wait
+                    call.args[0].forwarded_waits.acquire("127.0.0.1", administrator=True)
+            async with client(follower) as http:
+                http.headers.update(leader.headers(alice))
+                assert (await http.get(f"{PATH}?wait_ms=30000")).json()["data"]["changes"]
+                monkeypatch.setattr(files, "connections_allowed", lambda: 0)
+                refused = await http.get(f"{PATH}?wait_ms=30000")
+                assert (refused.status_code, "open-file limit" in refused.text) == (503, True)
+                assert (await http.get(PATH)).status_code == 200
 
 
 async def test_a_request_id_in_the_feed_has_no_control_character(node):
