@@ -283,7 +283,9 @@ class _Product:
         awaited = any(
             one.status != Status.FINISHED and one.includes(instrument) for one in state.contests.by_id.values()
         )
-        if month is None and played is not None and (change := self._neighbours_change(months)):
+        was_replayed = instrument.instrument_id in state.playback.instruments
+        has_resumed = month is None and played is not None
+        if has_resumed and not was_replayed and (change := self._neighbours_change(months)):
             price = round(instrument.pre_settlement_ticks * change)  # it was suspended before this market began
         elif played is not None and (instrument.contested or awaited or is_quoted(instrument)):
             price = played.mark_ticks or played.price_ticks  # unlike the last price, users cannot have moved these

@@ -101,3 +101,28 @@ def test_a_month_that_was_suspended_during_a_trend_resumes_beside_its_neighbours
     changes = [price / before[name] - 1 for name, price in prices_after(1).items()]
     assert min(changes) > 0.02
     assert max(changes) - min(changes) < 0.001
+
+
+def test_a_month_goes_on_from_its_last_price_after_a_recording():
+    played = "SHFE.cu3002"
+    exchange = Driver(*(copper(f"SHFE.cu30{month:02}", expiry_day=20300015 + month * 100) for month in (1, 2)))
+    exchange.begin_day()
+    exchange.do(commands.SetGenerator(True, 1))
+    machine = exchange.machine
+    market = GeneratedMarket(1)
+    now_ns = machine.time_ns
+
+    def price_after(steps):
+        nonlocal now_ns
+        for _ in range(steps):
+            now_ns += STEP_NS
+            for snapshot in market.step(machine, now_ns, machine.instruments):
+                exchange.do(snapshot)
+        return machine.instruments[played].played.price_ticks
+
+    before = price_after(2)
+    exchange.do(commands.StartPlayback("a", "ticks.csv", [played], now_ns, now_ns + 1, False, 1_000))
+    exchange.do(commands.SetScenario("SHFE.cu", TREND, 30_000, 10))
+    assert price_after(25) == before
+    exchange.do(commands.StopPlayback("a"))
+    assert price_after(1) == pytest.approx(before, rel=0.001)
