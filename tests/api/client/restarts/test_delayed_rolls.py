@@ -195,3 +195,56 @@ def test_a_stop_survives_two_more_rolls_after_an_interrupted_one():
     assert +market.held == {(month_of("ru", 3), "BUY"): 3}
     market.start(holder(3), ["ru"], move(-30), *WAIT)
     assert not +market.held
+
+
+def beside_the_named_month(actions):
+    """Return the steps that delay a roll, and then buy two lots of the old month by name, with a stop."""
+
+    def buy(strategy):
+        strategy.submit(OLD, "BUY", "OPEN", 2)
+        strategy.submit_stop(OLD, "SELL", "CLOSE", 2, 900)
+
+    return *WAIT, suspend_and_roll, *WAIT, lambda _: actions.append(buy), *WAIT
+
+
+@pytest.mark.parametrize("has_second_stop", [False, True])
+def test_a_products_stop_leaves_a_named_months_own_lots(has_second_stop):
+    actions = [lambda strategy: strategy.submit_stop("ru", "SELL", "CLOSE", 3, 975)] if has_second_stop else []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), move(-30), *WAIT, resume, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_named_months_own_lots_stay_there_with_their_stop(restarts):
+    def check(market):
+        checked.append(+market.held)
+
+    actions, checked = [], []
+    market = Products()
+    steps = beside_the_named_month(actions)
+    if restarts:
+        market.start(acting(actions), ["ru", OLD], *steps, Products.kill)
+        steps = []
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT, check, move(-30), *WAIT, check, move(-70), *WAIT)
+    assert checked == [{(OLD, "BUY"): 2, (NEW, "BUY"): 3}, {(OLD, "BUY"): 2}]
+    assert not +market.held
+
+
+def test_a_stop_survives_a_second_roll_while_its_lots_are_in_a_named_month():
+    market = Products()
+    market.start(holder(3), ["ru", OLD], *WAIT, suspend_and_roll, *WAIT)
+    market.rolls["ru"] += 1
+    market.start(holder(3), ["ru", OLD], resume, *WAIT, move(-30), *WAIT)
+    assert not +market.held
+
+
+@pytest.mark.parametrize(("name", "left"), [(OLD, {(NEW, "BUY"): 3}), ("ru", {(OLD, "BUY"): 2, (NEW, "BUY"): 1})])
+def test_an_exit_during_a_roll_closes_the_lots_that_it_names(name, left):
+    def sell(_):
+        actions.append(lambda strategy: strategy.submit(name, "SELL", "CLOSE", 2))
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), sell, *WAIT, resume, *WAIT)
+    assert +market.held == left

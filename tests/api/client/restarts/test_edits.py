@@ -36,7 +36,7 @@ def files(market):
 def as_in_0_20(market):
     for path in files(market):
         saved = json.loads(path.read_bytes())
-        del saved["instruments"], saved["mains"]
+        del saved["instruments"], saved["mains"], saved["staying"]
         path.write_text(json.dumps(saved))
 
 

@@ -8,7 +8,7 @@ from qaexchange.strategy import Strategy
 from qaexchange.strategy.listener import Listener
 from qaexchange.websocket.wire import TickEvent
 from tests.api.client.restarts.market import Products, month_of
-from tests.api.client.restarts.test_delayed_rolls import NEW, WAIT, holder, move
+from tests.api.client.restarts.test_delayed_rolls import NEW, WAIT, acting, holder, move
 
 COPPER = month_of("cu", 0)
 
@@ -96,3 +96,51 @@ async def test_the_listener_passes_on_every_tick_that_it_does_not_return():
     (newest,), _ = listener.wait()
     await listener._read(ticks(4))
     assert ([tick.log_index for tick in skipped], newest.log_index) == ([1, 2], 3)
+
+
+@pytest.mark.parametrize("comes_back", [False, True])
+@pytest.mark.parametrize(("change", "direction"), [(30, "BUY"), (-30, "SELL")])
+def test_the_stop_that_was_reached_first_cancels_the_opposite_one(change, direction, comes_back):
+    class Breakout(Strategy):
+        def on_start(self):
+            self.submit_stop(COPPER, "BUY", "OPEN", 1, 1_020)
+            self.submit_stop(COPPER, "SELL", "OPEN", 1, 980)
+
+        def on_fill(self, fill):
+            self.cancel_all()
+
+    def swing(market):
+        market.flash("cu", change)
+        (market.flash if comes_back else market.move)("cu", -change)
+
+    market = Products()
+    market.start(Breakout, [COPPER], *WAIT, swing, *WAIT)
+    assert +market.held == {(COPPER, direction): 1}
+
+
+def test_a_stop_loss_sees_a_skipped_tick_after_an_opposite_stop_has_traded():
+    class Adder(holder(99)):
+        def on_start(self):
+            super().on_start()
+            self.submit_stop("ru", "BUY", "OPEN", 1, 1_020)
+
+    def swing(market):
+        market.flash("ru", 30)
+        market.flash("ru", -30)
+
+    market = Products()
+    market.start(Adder, ["ru"], *WAIT, swing, *WAIT)
+    assert [trade.volume for trade in market.traded] == [4, 1, 3]
+
+
+def test_a_stop_does_not_see_the_ticks_before_the_history_that_placed_it():
+    def place(strategy):
+        market.flash("ru", 30)
+        strategy.history("ru", 1)
+        strategy.submit_stop("ru", "BUY", "OPEN", 1, 1_020)
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru"], *WAIT, lambda _: actions.append(place), *WAIT)
+    assert not actions
+    assert market.held.total() == 3

@@ -29,7 +29,7 @@ class Trigger(msgspec.Struct, eq=False):
     price: float
     fire: Callable[[Any], None]
     closes: bool  # it can close lots
-    is_overdue: bool = False  # a tick that a live run had to skip has reached it
+    overdue_index: int = 0  # the log index of the first tick that has reached it while a live run had to skip ticks
 
 
 class Request(msgspec.Struct):

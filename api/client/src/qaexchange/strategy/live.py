@@ -30,7 +30,7 @@ from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.holdings import Holdings
-from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
+from qaexchange.strategy.host import NEVER, Change, Request, Roll, Trigger, Watch
 from qaexchange.strategy.instrument_edits import InstrumentEdits
 from qaexchange.strategy.listener import Listener
 from qaexchange.strategy.marks import Marks
@@ -137,6 +137,17 @@ def _as(kind: type[T], body: object) -> T:
 def _strategy_tick(body: models.Tick) -> Tick:
     tick = _as(Tick, body)
     return tick if tick.volume else before_first_trade(tick, float(body.pre_close))
+
+
+def _due_signs(triggers: Iterable[Trigger]) -> tuple[int, ...]:
+    """Return the directions whose stops may fire now. The one that a skipped tick has reached first goes alone, because
+    its fill may cancel the others.
+    """
+    overdue = [(trigger.overdue_index, trigger.sign) for trigger in triggers if trigger.overdue_index]
+    if not overdue:
+        return 1, -1
+    _, first_sign = min(overdue)
+    return (first_sign,)
 
 
 def _named_contract(name: str, found: models.Instrument) -> Contract:
@@ -636,9 +647,11 @@ class Live:
             current = _strategy_tick(tick)
             if any(has_reached(current, stop) for stop in trader.triggers(watch)) and self._is_open(tick):
                 watch.tick = current
-                trader.fire_stops(watch)
+                signs = _due_signs(trader.triggers(watch))
+                trader.fire_stops(watch, signs)
                 for trigger in trader.triggers(watch):
-                    trigger.is_overdue = False
+                    if trigger.sign in signs:
+                        trigger.overdue_index = 0
         self._execute()
 
     def _mark_overdue_stops(self) -> None:
@@ -656,14 +669,14 @@ class Live:
             for trigger in triggers:
                 quote = tick.ask_price if trigger.sign > 0 else tick.bid_price
                 if quote is not None and has_reached(tick, trigger):
-                    trigger.is_overdue = True
+                    trigger.overdue_index = trigger.overdue_index or skipped.log_index
                     self._has_overdue_stops = True
 
     def _fire_overdue_stops(self) -> None:
         if self._has_overdue_stops:
             trader = self._trader
             watches = trader.watches.values()
-            overdue = [watch for watch in watches if any(trigger.is_overdue for trigger in trader.triggers(watch))]
+            overdue = [watch for watch in watches if any(trigger.overdue_index for trigger in trader.triggers(watch))]
             self._has_overdue_stops = bool(overdue)  # their market may be closed
             self._fire_stops(overdue)
 
@@ -835,7 +848,9 @@ class Live:
             for bar in self._trader.delivering:  # a later bar may have finished already
                 if bar.instrument_id == instrument_id:
                     return self.bars_before(instrument_id, period, count, bar.start_ns + 1)
-        return self._klines(instrument_id, period=period, start_ns=start_ns, limit=count)
+        bars = self._klines(instrument_id, period=period, start_ns=start_ns, limit=count)
+        self._mark_overdue_stops()
+        return bars
 
     def bars_before(self, instrument_id: str, period: str, count: int, end_ns: int) -> list[Bar]:
         return self._klines(instrument_id, period=period, end_ns=end_ns - 1, limit=count)

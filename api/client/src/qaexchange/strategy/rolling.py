@@ -32,6 +32,7 @@ class Move:
     guards: dict[Trigger, Trigger] = field(default_factory=dict)  # by the stop's trigger in the new month
     reached: set[Trigger] = field(default_factory=set)  # the guards that `checked_tick` has reached
     checked_tick: Tick = field(init=False)  # of the old month
+    exits: list[Order] = field(default_factory=list)  # the product's closing orders that went to the old month
 
     def __post_init__(self) -> None:
         self.checked_tick = self.old.tick  # it is from before the roll
@@ -160,6 +161,10 @@ class Rolling:
                 return move.old, old
         return watch, price
 
+    def note_exit(self, new: Watch, order: Order) -> None:
+        move = self.moves[new]
+        move.exits = [*(earlier for earlier in move.exits if earlier.alive), order]
+
     def send(self, request: Request) -> None:
         order, host = request.order, self._trader.host
         if order in self.held:
@@ -187,13 +192,14 @@ class Rolling:
             move.day_end_ns = _day_end_ns(fill.time_ns)
         elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
-            if closed and not self.is_own_order(fill.order_id):  # it takes the account's other lots first
+            is_by_name = watch.named and all(order.order_id != fill.order_id for order in move.exits)
+            if closed and (is_by_name or not self.is_own_order(fill.order_id)):  # it takes the other lots first
                 closed = overlap(lots, watch.carry + self._still_held(watch, fill))
             watch.carry -= closed
             move.new.carry -= overlap(-closed, move.new.carry)
 
     def _still_held(self, watch: Watch, fill: Fill) -> int:
-        """Return the signed lots that can still roll after another program's fill."""
+        """Return the signed lots that can still roll after a fill that was not the product's."""
         if not self.by_side:
             return overlap(watch.position, -watch.carry)
         if fill.offset == "OPEN":

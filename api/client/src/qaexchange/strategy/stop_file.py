@@ -54,6 +54,7 @@ class Saved(msgspec.Struct):
     rolling: dict[str, int] = {}  # a native strategy's position in each product whose roll has yet to finish
     instruments: list[str] = []  # empty in the files of 0.20.0 and earlier
     mains: dict[str, str] = {}  # the month of each product that rolls only because the strategy has ordered in it
+    staying: dict[str, int] = {}  # by each named month that a roll has yet to leave, the lots that do not roll
 
     @property
     def is_empty(self) -> bool:

@@ -71,6 +71,7 @@ class StopKeeper:
             rolling=self._owner.rolling_positions(),
             instruments=marks.instruments,
             mains=self._mains_to_save(),
+            staying=self._staying_lots(),
         )
         self._file.write(saved)
 
@@ -84,6 +85,11 @@ class StopKeeper:
                 mains[key] = watch.contract.instrument_id
         return mains
 
+    def _staying_lots(self) -> dict[str, int]:
+        """Return the lots that each named month holds beside those that have yet to roll out of it."""
+        former = (old for product in self._trader.products.values() for old in product.former)
+        return {old.month: old.position + old.carry for old in former if old.named and old.carry}
+
     # Restoring
 
     def follow_products(self) -> None:
@@ -92,11 +98,13 @@ class StopKeeper:
         saved_months = self._saved_months()
         for key in (*saved_months, *self._file.content.rolling):
             trader.watch(key)
+        stop_months = {stop.instrument_id for stop in self._file.content.stops if stop.product}
         for key, product in trader.products.items():
             for _, month in product.rolls[:-1]:
                 is_named = month in trader.watches and trader.watches[month].named
                 has_lots = self._lots[month, "SELL"] or self._lots[month, "BUY"]
-                if month == saved_months.get(key) or (has_lots and not is_named):  # stops can move ahead of their lots
+                is_saved = month == saved_months.get(key) or month in stop_months  # stops can move ahead of their lots
+                if is_saved or (has_lots and not is_named):
                     trader.add_former(product, month)
         for name, watch in trader.watches.items():
             watch.position = self._lots[name, "SELL"] - self._lots[name, "BUY"]
@@ -111,6 +119,10 @@ class StopKeeper:
         for key, product in self._trader.products.items():
             if key in saved_months or key in self._file.content.rolling or (product.code and not product.main.named):
                 self._trader.traded(key)
+            for old in product.former:
+                staying = overlap(self._file.content.staying.get(old.month, 0), -old.carry)
+                old.carry += staying
+                product.main.carry -= staying
 
     def restore(self, owner: StopOwner | None = None) -> None:
         """Place the saved stops whose lots are still held, and print what became of each."""
@@ -179,7 +191,8 @@ class StopKeeper:
         product = trader.products.get(product_key(watch.contract))
         if product is not None:
             trader.traded(saved.product or stop.instrument_id)  # starts a roll that is due
-            stays = watch.named and not (saved.product or watch.carry)
+            has_own_lots = not watch.carry or watch.month in self._file.content.staying
+            stays = watch.named and has_own_lots and not saved.product
             if product.traded and watch in product.former and not stays:
                 stop.price = round(saved.price + product.gap_since(stop.instrument_id), 4)
                 stop.instrument_id = product.main.contract.instrument_id

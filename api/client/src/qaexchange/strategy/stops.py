@@ -8,6 +8,7 @@ from qaexchange.strategy.host import Change, Trigger, Watch
 from qaexchange.strategy.records import MINUTE_NS, Order, Tick
 
 if TYPE_CHECKING:
+    from qaexchange.strategy.rolling import Move
     from qaexchange.strategy.trader import Trader
 
 STOPS_MAX: Final = 10_000
@@ -18,7 +19,7 @@ def has_reached(tick: Tick, trigger: Trigger) -> bool:
 
     Until the day's first trade, both the bid and the ask must have reached it, because the quotes may be far apart.
     """
-    if trigger.is_overdue:
+    if trigger.overdue_index:
         return True
     if (tick.last_price - trigger.price) * trigger.sign < 0:
         return False
@@ -64,6 +65,8 @@ class Stops:
                     self._skip_opening(watch, stop)
                     return
                 name = move.old.contract.instrument_id
+                if move.old.named and not (volume := min(volume, self._uncovered_lots(move))):
+                    return
             volume = min(volume, sum(trader.host.lots(name, direction == "SELL")))
             if not volume:
                 self.end(stop, "Cancelled", "no_position")
@@ -75,7 +78,17 @@ class Stops:
                 return
             offset, volume = parts[0]
         watch.target = None  # it would undo the stop's trade
-        self.sent[trader.submit(name, direction, offset, volume, None, {}, may_shrink=True)] = stop
+        order = trader.submit(name, direction, offset, volume, None, {}, may_shrink=True)
+        self.sent[order] = stop
+        if name != stop.instrument_id:
+            trader.rolling.note_exit(watch, order)
+
+    def _uncovered_lots(self, move: Move) -> int:
+        """Return the lots that have yet to roll, and that neither the roll nor a stop is closing."""
+        orders = [order for order in move.exits if order in self.sent]
+        if move.old.order is not None:
+            orders.append(move.old.order)
+        return max(0, abs(move.old.carry) - sum(order.volume - order.filled_volume for order in orders))
 
     def _skip_opening(self, watch: Watch, stop: Order) -> None:
         """Count the lots that a roll has closed as the stop's, so that the new month does not open them."""

@@ -229,17 +229,18 @@ class Trader:
         if watch.carry or (watch.target is not None and watch.target != watch.position):
             self.pursue(watch)
 
-    def fire_stops(self, watch: Watch) -> None:
+    def fire_stops(self, watch: Watch, signs: Collection[int] = (1, -1)) -> None:
         tick = watch.tick  # it may have come during a slow query, after the one that is being delivered
         if self.before_stops:
             self.before_stops()
         for key, trigger in list(watch.triggers.items()):
             reached = key in watch.triggers and has_reached(tick, trigger)
-            if reached and self.host.quote(watch, trigger.sign > 0) is not None:
+            if reached and trigger.sign in signs and self.host.quote(watch, trigger.sign > 0) is not None:
                 trigger.fire(trigger.stop)
         if watch.carry:
             for guard in self.delayed_rolls.due_guards(watch):
-                guard.fire(guard.stop)
+                if guard.sign in signs:
+                    guard.fire(guard.stop)
 
     def triggers(self, watch: Watch) -> Collection[Trigger]:
         """Return the triggers that a contract's prices can fire, including those of a delayed roll."""
@@ -561,6 +562,8 @@ class Trader:
         order = Order(name, direction, offset, volume, price)
         self._send(Request(order, new, None, None, plain, may_shrink))
         self._alive[order] = False
+        if name != ordered:
+            self.rolling.note_exit(self.watches[ordered], order)
         if may_shrink and price is None:  # targets and rolls give a price
             self._held_ticks.stop_orders[order] = ordered
         elif not may_shrink:
