@@ -73,7 +73,7 @@ FAULTS = (
     "stop before unknown rules", "hung disk", "all disks hung",
 )  # fmt: skip
 RARE = (  # together these covered every fault twice
-    112, 151, 161, 243, 253, 266, 282, 298, 346, 363, 380,
+    174, 243, 253, 267, 285, 312, 337, 346, 358, 363, 372, 376, 379, 397,
 )  # fmt: skip
 COUNTED = ("snapshots", "restores", "installs", "changes")
 INJECTED = (
