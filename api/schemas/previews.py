@@ -7,7 +7,7 @@ from typing import Annotated, Final
 from msgspec import Meta, field
 
 from api.schemas.admin import ModifyInstrument, SetRiskParameters
-from api.schemas.trading import BATCH_MAX, Body, Day, SettlementPrice
+from api.schemas.trading import BATCH_MAX, Body, Day, PreviewToken, SettlementPrice
 
 ACCOUNTS_MAX: Final = 10_000
 ACCOUNTS_DEFAULT: Final = 100
@@ -25,6 +25,7 @@ class PreviewSettlement(Body, frozen=True, kw_only=True):
     # Settlement prices to assume. They are not saved.
     prices: Annotated[list[SettlementPrice], Meta(max_length=BATCH_MAX)] = field(default_factory=list)
     limit: Limit = ACCOUNTS_DEFAULT
+    preview_token: PreviewToken | None = None
 
 
 class PreviewInstrument(ModifyInstrument, frozen=True, kw_only=True):

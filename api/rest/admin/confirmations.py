@@ -26,9 +26,10 @@ ACCOUNTS_NAMED: Final = 10
 _summaries: Final = msgspec.msgpack.Decoder(list[Consequence])
 
 
-async def describe(expected: Forecast) -> Consequences:
-    """Return the `consequences` of a preview."""
+async def describe(call: Call, expected: Forecast) -> Consequences:
+    """Return the `consequences` of a preview. Raises Refused if they exceed those of the request's `preview_token`."""
     found = await _examine(expected)
+    _check_token(call, found)
     counts = Counter(consequence.kind for consequence in found)
     harmed = [subject for kind, subject, _ in found if kind in (consequences.LIQUIDATION, consequences.DEBT)]
     summary = msgspec.msgpack.encode(confirmations.summarize(found))
@@ -45,7 +46,13 @@ async def describe_command(call: Call, command: Command) -> Consequences:
     """Return the `consequences` of a command's preview. Raises Refused if the command would be rejected."""
     with exchange_checks(call.context.machine):
         expected = consequences.forecast(call.context.machine, command)
-    return await describe(expected)
+    return await describe(call, expected)
+
+
+async def check_forecast(call: Call, expected: Forecast) -> None:
+    """Raise Refused if a forecast exceeds the request's preview. For a step that must precede the confirmed command."""
+    if call.body.preview_token is not None:
+        _check_token(call, await _examine(expected))
 
 
 async def confirmed[C: Command](call: Call, command: C) -> C:
@@ -86,6 +93,12 @@ async def _examine(expected: Forecast) -> list[Consequence]:
             found += expected.for_holder(account)
         await pause_after(chunk)
     return found
+
+
+def _check_token(call: Call, found: list[Consequence]) -> None:
+    if call.body.preview_token is not None:
+        with exchange_checks(call.context.machine):
+            confirmations.check_within(found, _decode(call.body.preview_token))
 
 
 def _decode(token: str) -> list[Consequence]:

@@ -133,7 +133,7 @@ async def settle(call: Call) -> Result:
             "accounts_total": accounts.count,
             "liquidations": await call.written(liquidations.highest_first(), _row),
             "liquidations_total": liquidations.count,
-            "consequences": await confirmations.describe(expected),
+            "consequences": await confirmations.describe(call, expected),
         }
     )
 
@@ -174,7 +174,7 @@ async def of_terms(call: Call, revisions: Sequence[Revision], shown: Revision) -
         "changes": term_changes.of_instrument(shown),
         "orders_outside_limits": outside,
         "month_changes": term_changes.by_month(revisions),
-        "consequences": await confirmations.describe(consequences.of_revisions(call.context.machine, revisions)),
+        "consequences": await confirmations.describe(call, consequences.of_revisions(call.context.machine, revisions)),
     }
     changed = [revision.new for revision in revisions]
     margins = {new.instrument_id: (new.margin_long, new.margin_short) for new in changed}

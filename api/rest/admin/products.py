@@ -24,6 +24,7 @@ from api.rest.route import Access, Call, Result, Route, read, write
 from api.schemas import products as schemas
 from api.schemas.trading import BodyReader, ReadQuery
 from consensus.errors import ConsensusError
+from node.exchange.admin import consequences
 from node.exchange.commands import ModifyProduct, RecordAccess, SetCalendar
 from node.exchange.contracts import products
 from node.exchange.contracts.instruments import Instrument
@@ -144,6 +145,8 @@ async def modify(call: Call) -> Result:
         raise
     month_changes = term_changes.by_month(plan.revisions)
     liquidations = await liquidation_warnings.about_margins(call.context.machine, call.services.scanner, plan.revisions)
+    if plan.calendar is not None:
+        await confirmations.check_forecast(call, consequences.of_revisions(call.context.machine, plan.revisions))
     call.check_again()
     if plan.calendar is not None:
         await call.submit(plan.calendar)

@@ -178,7 +178,7 @@ def _of_settlement_correction(state: State, command: commands.CorrectSettlement)
 
     def for_holder(account: Account) -> list[Consequence]:
         found = _cancelled(filter(is_outside, account.live.values()))
-        held = {name: ticks for name, ticks in prices.items() if _holds(account, name)}
+        held = {name: prices[name] for name in account.positions if name in prices and _holds(account, name)}
         if not held:
             return found
         corrected = settlement_correction.account_events(state, account, held, account.account_id in listed, correction)

@@ -16,7 +16,7 @@ from msgspec.structs import asdict, replace
 from api import rest
 from consensus.errors import Overloaded
 from node.exchange import commands, invariants, rejects
-from node.exchange.admin import confirmations
+from node.exchange.admin import confirmations, consequences
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.codes import LIQUIDATION
 from node.exchange.commands import Consequence
@@ -232,7 +232,10 @@ async def test_a_request_that_would_do_more_needs_a_new_preview(tmp_path, kind, 
         if level == 15:  # only the leader checks
             await interfere()
         assert is_outdated(await office.confirm(kind, body, old, interfere if level > 15 else None))
-        first = await data(office.confirm(kind, body, await office.token(kind, body), check_bytes))
+        assert is_outdated(await office.preview(kind, body | {"preview_token": old}))
+        new = await office.token(kind, body)
+        await data(office.preview(kind, body | {"preview_token": new}))
+        first = await data(office.confirm(kind, body, new, check_bytes))
         assert not first.get("repeated")
 
         await office.node.apply(order(office.rich, 6_990))
@@ -263,6 +266,27 @@ async def test_the_leader_examines_what_is_too_large_for_one_command(tmp_path):
             assert is_outdated(await office.confirm("month", body, token))
         for wrong in ("", "abc", "ääää", "AAAA"):
             assert "preview_token" in (await office.confirm("month", body, wrong)).json()["error"]["message"]
+
+
+async def test_a_rejected_change_of_hours_adds_no_calendar(tmp_path):
+    async with open_office(tmp_path) as office:
+        body = {"sessions": "product", "volume_max": 10}
+        old = await office.token("product", body)
+        await office.node.apply(commands.ModifyProduct("SHFE.cu", [("volume_max", 20)]))
+        assert is_outdated(await office.confirm("product", body, old))
+        assert (await office.confirm("product", body, "abc")).is_client_error
+        assert not office.machine.calendars
+        await data(office.confirm("product", body, await office.token("product", body)))
+        assert list(office.machine.calendars) == ["SHFE.01"]
+
+
+async def test_a_price_corrections_check_visits_only_the_holders_positions(tmp_path):
+    async with open_office(tmp_path) as office:
+        prices = [(COPPER, 6_990), (NEXT_MONTH, 6_990)]
+        expected = consequences.forecast(office.machine, commands.CorrectSettlement(office.settled_day, prices, "typo"))
+        with mock.patch.object(consequences, "_holds", wraps=consequences._holds) as holds:
+            expected.for_holder(office.machine.accounts[office.traders[0]])
+        assert holds.call_count == 1  # VISITS_MAX counts positions, not prices
 
 
 def test_a_long_list_allows_no_more_and_no_newer_orders():
@@ -422,8 +446,8 @@ async def confirm_after_events(office, rng, trade_ids, kind, body):
     shown = await office.rehearse(kind, body)
     if shown is None:
         return "impossible"
-    consequences = (await data(office.preview(kind, body)))["consequences"]
-    counts = [consequences[name] for name in ("cancelled_orders", "liquidations", "debts")]
+    previewed = (await data(office.preview(kind, body)))["consequences"]
+    counts = [previewed[name] for name in ("cancelled_orders", "liquidations", "debts")]
     assert counts == [len(shown.orders), len(shown.liquidations), len(shown.debts)], (kind, body)
     actual = [None]
 
@@ -431,7 +455,7 @@ async def confirm_after_events(office, rng, trade_ids, kind, body):
         await random_events(office, rng, trade_ids)
         actual[0] = observe(office.machine, command)
 
-    reply = await office.confirm(kind, body, consequences["preview_token"], in_the_gap)
+    reply = await office.confirm(kind, body, previewed["preview_token"], in_the_gap)
     if actual[0] is None:
         assert not reply.is_success
         return "impossible"

@@ -1005,7 +1005,12 @@ class AdminCalls:
 
     @post("/admin/settlement/preview")
     def preview_settlement(
-        self, *, trading_day: str | None = None, prices: Sequence[o.SettlementPrice] = (), limit: int = 100
+        self,
+        *,
+        trading_day: str | None = None,
+        prices: Sequence[o.SettlementPrice] = (),
+        limit: int = 100,
+        preview_token: str | None = None,
     ) -> o.SettlementPreview:
         """Preview the settlement: prices, account changes and liquidations. `prices` apply to the preview only."""
 
