@@ -224,6 +224,10 @@ const TEXTS = {
     '影响已超出预览，因此尚未结算。请查看新的预览。',
     'The day was not settled, because that would do more than the preview showed. Check the new preview.',
   ],
+  closedButNotSettled: [
+    '已休市，但影响已超出预览，因此尚未结算。请查看新的预览。',
+    'The market was closed. The day was not settled, because that would do more than the preview showed. Check the new preview.',
+  ],
   wouldExpire: ['将到期的合约', 'Would expire'],
   previewChanged: [
     '预览之后情况有变，尚未作任何更改。请重新确认。',

@@ -15,7 +15,6 @@ import { Page, Pairs, Panel } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { AffectedClasses } from '../contests/Neighbours'
 import { OverdueSettlement, SettlementPreview, useSettlementPreview } from '../../parts/Previews'
-import { isOutdated } from './Consequences'
 import { hasSessionsLeft, mayCloseMarket, startSettlement } from './marketControl'
 
 const PRICES_PER_PAGE = 15
@@ -71,10 +70,9 @@ export default function Settlement() {
     if (unsaved.length) throw new Error(t('unsavedPrices', unsaved.join(', ')))
     const day = now!.trading_day!
     const result = await startSettlement(day, forecast.lastShown).catch((failure: unknown) => {
-      if (!isOutdated(failure)) throw failure
       refetch()
       forecast.reload()
-      throw new Error(t('notSettled'))
+      throw failure
     })
     follow(day)
     refetch()

@@ -4,7 +4,7 @@ import { useQuery } from '../../core/queries'
 import { call } from '../../core/session'
 import { hasPermission } from '../../core/state'
 import { t } from '../../core/words'
-import { confirming, type Preview } from './Consequences'
+import { confirming, isOutdated, type Preview } from './Consequences'
 
 const POLL_MS = 300
 
@@ -26,13 +26,25 @@ export const hasSessionsLeft = ({ calendars }: TradingDay): boolean =>
 
 export const mayCloseMarket = (): boolean => hasPermission('SuspendResumeInstrument')
 
-/** Start the settlement of a day, ending its remaining sessions first if the user may do that. */
+/**
+ * Start the settlement of a day, ending its remaining sessions first if the user may do that.
+ * If it would do more than `preview` showed, throw an Error that says whether the sessions have ended.
+ */
 export async function startSettlement(trading_day: string, preview?: Preview): Promise<Settlement> {
+  const request = { trading_day, ...confirming(preview) }
   const now = await call<TradingDay>('GET', '/admin/session')
-  if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket())
-    for (const exchange of new Set(now.calendars.map((calendar) => calendar.exchange_id)))
-      await call('POST', `/admin/session/${exchange}`, { phase: 'closed' })
-  return call<Settlement>('POST', '/admin/settlement/execute', { trading_day, ...confirming(preview) })
+  let hasClosed = false
+  try {
+    if (now.trading_day === trading_day && hasSessionsLeft(now) && mayCloseMarket()) {
+      if (request.preview_token) await call('POST', '/admin/settlement/preview', { ...request, limit: 1 })
+      for (const exchange of new Set(now.calendars.map((calendar) => calendar.exchange_id)))
+        await call('POST', `/admin/session/${exchange}`, { phase: 'closed' })
+      hasClosed = true
+    }
+    return await call<Settlement>('POST', '/admin/settlement/execute', request)
+  } catch (error) {
+    throw isOutdated(error) ? new Error(t(hasClosed ? 'closedButNotSettled' : 'notSettled')) : error
+  }
 }
 
 /** Settle a day and wait for the end. */
