@@ -220,12 +220,18 @@ def of_revisions(state: State, changes: Sequence[Revision]) -> Forecast:
     revised = [change.new for change in reaching]
     margins = {new.instrument_id: (new.margin_long, new.margin_short) for new in revised}
     scenario = what_if.Scenario(state.risk, margins=margins)
+    ending = revisions.ending_conditions(state, changes)
+
+    def expires(order: Order) -> bool:
+        return ending.get(order.instrument.instrument_id) == order.time_condition
 
     def for_holder(account: Account) -> list[Consequence]:
-        return _of_scenario(state, account, scenario) + _cancelled(revisions.cancelled_orders(state, account, revised))
+        orders = [*revisions.cancelled_orders(state, account, revised), *filter(expires, account.live.values())]
+        return _of_scenario(state, account, scenario) + list(dict.fromkeys(_cancelled(orders)))
 
     values = [value for change in changes for value in _changed_terms(change)]
-    return Forecast(_values(values), [change.old for change in reaching], for_holder)
+    reached = [change.old for change in changes if change.reaches_holders() or change.old.instrument_id in ending]
+    return Forecast(_values(values), reached, for_holder)
 
 
 def _changed_terms(change: Revision) -> list[tuple[object, ...]]:

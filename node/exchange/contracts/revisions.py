@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from node.exchange.codes import OPEN
+from node.exchange.codes import CLOSED, CONTINUOUS, GFA, GFS, OPEN
 from node.exchange.commands import Terms
 from node.exchange.contracts import listing
 from node.exchange.contracts.instruments import Instrument, day_limits
@@ -15,6 +15,7 @@ from node.exchange.funds import clearing
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.positions import Position
 from node.exchange.state import State
+from node.exchange.trading_day import sessions
 
 
 class Revision(NamedTuple):
@@ -42,8 +43,25 @@ def revise(old: Instrument, terms: Terms) -> Revision:
     new.holders = old.holders
     new.open_interest = old.open_interest
     new.played = old.played
+    # `effective_phase` reads these.
+    new.status = old.status
+    new.is_halted = old.is_halted
     new.lower_limit_ticks, new.upper_limit_ticks = day_limits(new)
     return Revision(old, new)
+
+
+def ending_conditions(state: State, changes: Sequence[Revision]) -> dict[str, int]:
+    """Return the time condition whose orders expire, for each instrument whose new terms end its session or auction.
+
+    A calendar that is yet to be added counts as closed.
+    """
+    ending = {}
+    for old, new in changes:
+        is_known = not new.terms.calendar or new.terms.calendar in state.calendars
+        phase = sessions.effective_phase(state, new) if is_known else CLOSED
+        if old.phase != phase and CONTINUOUS in (old.phase, phase):
+            ending[old.instrument_id] = GFS if old.phase == CONTINUOUS else GFA
+    return ending
 
 
 def cancelled_orders(state: State, account: Account, revised: Sequence[Instrument]) -> Iterator[Order]:

@@ -18,7 +18,7 @@ from consensus.errors import Overloaded
 from node.exchange import commands, invariants, rejects
 from node.exchange.admin import confirmations, consequences
 from node.exchange.codec import decode_command, encode_command
-from node.exchange.codes import LIQUIDATION
+from node.exchange.codes import GFS, LIQUIDATION
 from node.exchange.commands import Consequence
 from node.exchange.events import CommandRejected, OrderCancelled
 from node.exchange.funds.risk_monitor import level_of
@@ -278,6 +278,18 @@ async def test_a_rejected_change_of_hours_adds_no_calendar(tmp_path):
         assert not office.machine.calendars
         await data(office.confirm("product", body, await office.token("product", body)))
         assert list(office.machine.calendars) == ["SHFE.01"]
+
+
+async def test_new_hours_that_end_a_session_count_its_orders(tmp_path):
+    async with open_office(tmp_path) as office:
+        body = {"sessions": "product"}
+        old = await office.token("product", body)
+        for_the_day = order(office.rich, 6_900)
+        await office.node.apply(for_the_day, replace(for_the_day, time_condition=GFS))
+        assert is_outdated(await office.confirm("product", body, old))
+        shown = (await data(office.preview("product", body)))["consequences"]
+        assert shown["cancelled_orders"] == 1
+        await data(office.confirm("product", body, shown["preview_token"]))
 
 
 async def test_a_price_corrections_check_visits_only_the_holders_positions(tmp_path):
