@@ -144,6 +144,11 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
             fields.compare(result, data, name)
             return result
 
+        async def correct(name: str, *args: Any, **kwargs: Any) -> None:
+            """Preview a correction, and confirm it."""
+            preview = await of(admin, name, *args, **kwargs, dry_run=True)
+            await of(admin, name, *args, **kwargs, preview_token=preview.consequences.preview_token)
+
         # a trading day of two traders
         await of(trader, "me")
         await of(trader, "refresh")
@@ -246,7 +251,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         # corrections of trades
         await other.submit(NewOrder(his, COPPER, "SELL", "OPEN", 1, 69_990))
         (wrong,) = (await trader.submit(NewOrder(hers, COPPER, "BUY", "OPEN", 1, 69_990))).trades
-        await of(admin, "bust_trade", COPPER, wrong.trade_id, "a test")
+        await correct("bust_trade", COPPER, wrong.trade_id, "a test")
         assert (await of(trader, "trades", hers)).items[0].busted
         assert (await of(trader, "market_trades", COPPER))[0].busted
 
@@ -260,9 +265,9 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
             await of(admin, name)
         await of(admin, "force_liquidate", hers, "a test")
         await of(admin, "liquidations")
-        await of(admin, "adjust_cash", hers, 9_900_000, "a test")
-        await of(admin, "call_off_liquidation", hers, "a test")
-        await of(admin, "admin_cancel", "a test", account_id=hers)
+        await correct("adjust_cash", hers, 9_900_000, "a test")
+        await correct("call_off_liquidation", hers, "a test")
+        await correct("admin_cancel", "a test", account_id=hers)
         with pytest.raises(ClientError, match="only a delisted instrument"):
             await admin.relist_instrument(COPPER, "a test")
         await of(admin, "set_insurance_fund", 1_000)
@@ -296,7 +301,7 @@ async def test_the_client_covers_every_route_and_field(market: Node) -> None:
         await admin.halt_market()
         assert "halted" in (await of(admin, "open_market")).warning
         await admin.resume_market()
-        await of(admin, "correct_settlement", [{"instrument_id": COPPER, "settlement_price": 69_900}], "a test")
+        await correct("correct_settlement", [{"instrument_id": COPPER, "settlement_price": 69_900}], "a test")
         await of(admin, "settlement", today)
         await of(admin, "settlements")
         await of(trader, "statement", hers, today)
