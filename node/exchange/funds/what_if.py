@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from msgspec import Struct, field
 
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.risk import RiskParameters
@@ -14,8 +15,7 @@ from node.exchange.funds.positions import ProductMargin
 from node.exchange.funds.risk_monitor import LIQUIDATION, level_of
 
 
-@dataclass(frozen=True, slots=True)
-class Scenario:
+class Scenario(Struct, frozen=True):
     """A hypothetical change of prices, margins or risk thresholds, used to preview its effect on accounts.
 
     The collections are keyed by instrument id, and other instruments stay as they are.
