@@ -1,15 +1,18 @@
-"""The API server of a node: REST, WebSockets, the web pages and the Python client.
+"""The API server of a node, its web pages and the Python client.
 
-* Transport: `server` accepts connections, `http` implements HTTP and TLS, `sockets` has the code that all WebSocket
-  protocols share, `workers` serves WebSockets in separate processes, and `shm` publishes to shared memory.
-* Protocols: `rest` has the routes, `ws` the JSON protocol, `diff` the TqSdk protocol, `fix` FIX 4.4, `ctp` the
-  front and library for CTP programs, and `web` the pages.
-* Request handling: `identity` authenticates, `limits` applies rate limits, `schemas` validates input, `tables` parses
-  uploaded tables, `commands` turns requests into log commands, `queries` reads state and history, and `render` builds
-  the bodies of responses.
-* Boundaries: `backend` is the interface between sockets and the exchange, and `ports` the one to the rest of the node.
-* `spec` describes the API, and `monitoring` exports metrics.
-* `client/src` holds the package `qaexchange`: the Python client and the response types.
+Each layer imports only those below it (DESIGN.md):
+
+* `server` accepts connections, and hands them to the protocols.
+* `rest`, `ws`, `diff`, `fix`, `ctp` and `shm` are the protocols.
+* `transport` has the HTTP and WebSocket code that they share.
+* `services` has the objects that all connections share, and the logins and metrics that need them.
+* `socket_backend` lets socket code use the exchange through plain values.
+* `operations` builds commands, runs queries and builds responses.
+* `context` holds the parts of the node that the API uses.
+* `access` decides who may do what, and how often.
+* `base` has the errors, schemas, settings and ports.
+
+`web` holds the pages, and `client/src` the package `qaexchange`: the Python client and the response types.
 """
 
 import storage.user_modules  # noqa: F401 (installs an import hook)

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import trio
 
-from api.settings import PASSWORD_COST_MIN
+from api.base.settings import PASSWORD_COST_MIN
 from benchmarks.alternatives import QUIET, Trading, open_accounts, orders
 from benchmarks.api_server import NO_LIMITS
 from benchmarks.contender import Wire

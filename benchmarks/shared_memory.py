@@ -20,7 +20,7 @@ from pathlib import Path
 import httpx
 import trio
 
-from api.limits.defaults import METRICS_S
+from api.access.limits.defaults import METRICS_S
 from benchmarks.api_server import INSTRUMENT, started
 from benchmarks.environment import surroundings
 from benchmarks.quotes import CHANGES_PER_SECOND, FIRST_BID, TICK, clear, raise_bids

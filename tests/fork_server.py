@@ -38,8 +38,8 @@ from node.host.native import loader as native_loader
 if __name__ == "__main__":
     native_loader.use()  # as the CLI does, before the first import of a compiled module
 
-from api.ports import QueryLimits
-from api.settings import PASSWORD_COST_MIN
+from api.base.ports import QueryLimits
+from api.base.settings import PASSWORD_COST_MIN
 from node.history import query_pool
 from node.ops.local import cluster as local_cluster
 from node.ops.local.cluster import start_process
@@ -47,7 +47,7 @@ from node.ops.local.cluster import start_process
 # The second line of each list has lazily imported modules that most processes end up needing.
 NODE: Final = (
     "node.server.app", "node.cli.operations.serve", "chaos.lab.node_control",
-    "api.http.hypercorn_server", "httpcore", "cryptography.hazmat.backends.openssl.backend",
+    "api.server.http_servers.hypercorn_server", "httpcore", "cryptography.hazmat.backends.openssl.backend",
 )  # fmt: skip
 COMMAND: Final = (
     "node.cli.*", "chaos.cli", "node.ops.replay",

@@ -14,7 +14,7 @@ LINUX_ONLY = (
     "api/client/src/qaexchange/market_file.py",
     "api/ctp/library/launch.py",
     "api/shm/*",
-    "api/workers/*",
+    "api/server/workers/*",
     "node/cli/trading/ctp_front.py",
     "node/ops/doctor/*",
     "node/history/pipeline.py",

@@ -8,23 +8,23 @@ from typing import Any
 
 import msgspec
 
-from api.backend import queries as backend_queries
-from api.backend.access import authorize
-from api.backend.interface import Backend
-from api.backend.queries import ConditionalsOf, Listed, MarginOf, StatementOf, TradingDay
-from api.backend.values import LoginResult, Statement
+from api.access.identity import actions
+from api.base.errors import ApiError, Malformed
+from api.base.schemas import admin as admin_schemas
+from api.base.schemas import trading as trading_schemas
+from api.base.schemas.trading import day_number
 from api.diff import requests as rq
 from api.diff.codec import frame
 from api.diff.conditional_orders import place, render_conditional
 from api.diff.errors import malformed
 from api.diff.orders import check_account, check_user, units_of
 from api.diff.statement import text
-from api.errors import ApiError, Malformed
-from api.identity import actions
-from api.render.objects import money
-from api.schemas import admin as admin_schemas
-from api.schemas import trading as trading_schemas
-from api.schemas.trading import day_number
+from api.operations.responses.objects import money
+from api.socket_backend import queries as backend_queries
+from api.socket_backend.access import authorize
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import ConditionalsOf, Listed, MarginOf, StatementOf, TradingDay
+from api.socket_backend.values import LoginResult, Statement
 from node.exchange.types import MONEY_SCALE
 
 

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from websockets.frames import Opcode
 
-from api.schemas.encoding import encode
-from api.sockets.encoding import Encoding
+from api.base.frame_encoding import Encoding
+from api.base.schemas.encoding import encode
 
 
 def _join(payloads: Sequence[bytes]) -> bytes:

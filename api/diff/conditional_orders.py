@@ -8,15 +8,15 @@ from typing import Any, Final
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.queries import EndOfDay, Listed, LotsHeld, TradingDay
-from api.backend.values import Contract
+from api.base.errors import Malformed
+from api.base.schemas import trading as trading_schemas
+from api.base.schemas.trading import day_number
 from api.diff import requests as rq
 from api.diff.errors import malformed
 from api.diff.orders import units_of, whole
-from api.errors import Malformed
-from api.schemas import trading as trading_schemas
-from api.schemas.trading import day_number
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import EndOfDay, Listed, LotsHeld, TradingDay
+from api.socket_backend.values import Contract
 from node.exchange.types import ConditionalState
 from qaexchange.bodies.conditionals import ConditionalRow
 

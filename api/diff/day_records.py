@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from api.backend.values import Ended, OwnFill, OwnOrder, Portfolio
-from api.render import objects as render
-from api.render.objects import ALIVE_MAX, OrderView
+from api.operations.responses import objects as render
+from api.operations.responses.objects import ALIVE_MAX, OrderView
+from api.socket_backend.values import Ended, OwnFill, OwnOrder, Portfolio
 
 OMITTED_MAX: Final = 100  # orders of earlier days that a client can still ask about
 

@@ -5,18 +5,18 @@ from __future__ import annotations
 from functools import partial
 from typing import Final, NamedTuple
 
-from api.backend.access import authenticate
-from api.backend.queries import IdentifyTicket
-from api.backend.values import Caller
+from api.base.errors import Forbidden, Suspended, Unauthenticated
+from api.base.frame_encoding import Encoding
 from api.diff.codec import ENCODINGS
 from api.diff.session import Session
 from api.diff.shared_state import SharedState, create_shared_state
-from api.errors import Forbidden, Suspended, Unauthenticated
-from api.identity.tickets import ProgramStart, program_start
-from api.services import Services
-from api.sockets.connection import BaseConnection
-from api.sockets.encoding import Encoding
-from api.sockets.protocol import SocketProtocol
+from api.services.shared import Services
+from api.services.tickets import ProgramStart, program_start
+from api.socket_backend.access import authenticate
+from api.socket_backend.queries import IdentifyTicket
+from api.socket_backend.values import Caller
+from api.transport.sockets.connection import BaseConnection
+from api.transport.sockets.protocol import SocketProtocol
 
 # At most one frame is queued. It must fit the initial snapshot of a full account, or of ten charts.
 OUTBOX_BYTES_MAX: Final = 32 * 1_048_576

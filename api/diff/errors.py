@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.errors import CATALOGUE, ErrorBody, Malformed
+from api.base.errors import CATALOGUE, ErrorBody, Malformed
 
 _STANDARD_MESSAGES: Final = {entry.code: entry.message for entry in CATALOGUE}
 

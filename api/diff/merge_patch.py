@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from api.schemas.encoding import encode
+from api.base.schemas.encoding import encode
 
 PATCHES_MAX: Final = 64  # cached per state; lagging clients can have many different previous states
 

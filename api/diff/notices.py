@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, Final
 
+from api.base.errors import INTERNAL_ERROR, ErrorBody
 from api.diff.errors import display_text
-from api.errors import INTERNAL_ERROR, ErrorBody
-from api.render.qifi import local_time
+from api.operations.responses.qifi import local_time
 from qaexchange.bodies.events import NoticeEvent
 
 WAITING_MAX: Final = 100  # per client; the oldest notice is evicted

@@ -18,20 +18,20 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.backend import requests
-from api.backend.access import authorize
-from api.backend.queries import LookUpOrder, ResolveInstrument
-from api.backend.replies import OrderResponse
-from api.backend.values import Contract, LoginResult, OrderLookup
+from api.access.identity import actions
+from api.base.errors import OVERLOADED, ApiError, ErrorBody, Forbidden, Malformed, Refused, Unavailable
+from api.base.schemas import trading as trading_schemas
 from api.diff import requests as rq
 from api.diff.errors import display_text, malformed
 from api.diff.market_data.quotes import NONE
-from api.errors import OVERLOADED, ApiError, ErrorBody, Forbidden, Malformed, Refused, Unavailable
-from api.identity import actions
-from api.render import objects as render
-from api.schemas import trading as trading_schemas
-from api.services import Services
-from api.sockets.tracing import submit
+from api.operations.responses import objects as render
+from api.services.shared import Services
+from api.socket_backend import requests
+from api.socket_backend.access import authorize
+from api.socket_backend.queries import LookUpOrder, ResolveInstrument
+from api.socket_backend.replies import OrderResponse
+from api.socket_backend.values import Contract, LoginResult, OrderLookup
+from api.transport.sockets.tracing import submit
 from node.exchange import rejects
 from node.exchange.types import MONEY_SCALE, TEXT_MAX
 

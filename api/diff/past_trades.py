@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 
 import trio
 
-from api.backend.interface import Backend
-from api.backend.queries import PastFills
-from api.backend.values import OwnFill
-from api.errors import ApiError
+from api.base.errors import ApiError
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import PastFills
+from api.socket_backend.values import OwnFill
 
 TRADES_MAX: Final = 20_000  # in one update, which must fit into the send queue
 TIMEOUT_S: Final = 20.0  # the client gets no update meanwhile, and its login must not time out

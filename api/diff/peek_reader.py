@@ -19,7 +19,7 @@ from typing import Any, Final
 import trio
 from websockets.frames import apply_mask  # type: ignore[attr-defined]
 
-from api.http.tls import ClientStream, receive_in_turn
+from api.access.tls import ClientStream, receive_in_turn
 from qaexchange.tls_stream import TlsStream
 
 BATCH_SIZE: Final = 100  # clients read before yielding to the event loop

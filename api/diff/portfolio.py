@@ -14,20 +14,20 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.queries import DayBegan, EndedSince, LastPrices, PortfolioOf, SizeOf
-from api.backend.values import AccountChange, Holding, LoginResult, OrderChange, OwnFill, OwnOrder, PrivateEvent
-from api.backend.values import Portfolio as Now
+from api.access.limits.chunking import chunks, pause_after
+from api.base.schemas.encoding import encode
 from api.diff import past_trades
 from api.diff.day_records import DayRecords, add_ended, order_key
 from api.diff.market_data.quotes import NONE
 from api.diff.merge_patch import difference
-from api.identity.tickets import ProgramStart
-from api.limits.chunking import chunks, pause_after
-from api.render import objects as render
-from api.render import qifi
-from api.render.objects import ALIVE_MAX, OrderView, money, price
-from api.schemas.encoding import encode
+from api.operations.responses import objects as render
+from api.operations.responses import qifi
+from api.operations.responses.objects import ALIVE_MAX, OrderView, money, price
+from api.services.tickets import ProgramStart
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import DayBegan, EndedSince, LastPrices, PortfolioOf, SizeOf
+from api.socket_backend.values import AccountChange, Holding, LoginResult, OrderChange, OwnFill, OwnOrder, PrivateEvent
+from api.socket_backend.values import Portfolio as Now
 from node.exchange.types import CancelReason, OrderSource, PriceType, half_even
 from qaexchange.bodies.cancel_reasons import REASONS_ZH
 

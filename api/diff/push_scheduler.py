@@ -1,5 +1,5 @@
 """Schedules updates to DIFF clients. Account changes are sent at once, and market data in the rounds of
-`api.sockets.fanout`.
+`api.transport.sockets.fanout`.
 
 All clients updated in one round end up with the same state, so they can share the next round's patches.
 """
@@ -12,8 +12,8 @@ from typing import Final, Protocol
 
 import trio
 
-from api.sockets.fanout import Fanout
-from api.supervisor import Supervisor
+from api.context.supervisor import Supervisor
+from api.transport.sockets.fanout import Fanout
 from consensus.loop.ticks import next_tick
 
 log = logging.getLogger(__name__)

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from api.schemas.trading import read_decimal
+from api.base.schemas.trading import read_decimal
 
 Text = Annotated[str, msgspec.Meta(max_length=512)]
 UserName = Annotated[str, msgspec.Meta(max_length=1_024)]  # TqSdk's `TqKq` sends its whole ticket as its name

@@ -18,20 +18,22 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.backend.access import authorize
-from api.backend.publishing.changes import NOTICES
-from api.backend.queries import (
-    Change,
-    IsTokenValid,
-    LogIn,
-    MarkInUse,
-    NodeEvents,
-    OtherSessionCount,
-    SessionClaim,
-    UserEvents,
+from api.access.identity import actions
+from api.access.identity.tokens import REPORT_S
+from api.access.limits import request_cost
+from api.access.limits.pacing import pace
+from api.access.tls import ClientStream, receive_in_turn
+from api.base.errors import (
+    OVERLOADED,
+    TOO_MANY_REQUESTS,
+    ApiError,
+    ErrorBody,
+    Internal,
+    Malformed,
+    Unauthenticated,
 )
-from api.backend.values import Caller, LoginResult, PrivateEvents
-from api.backend.values import Portfolio as Now
+from api.base.frame_encoding import Encoding, Update
+from api.base.timers import Timer
 from api.diff import past_trades
 from api.diff import requests as rq
 from api.diff.account_requests import AccountRequests
@@ -43,25 +45,23 @@ from api.diff.orders import Orders
 from api.diff.portfolio import Portfolio
 from api.diff.push_scheduler import call_or_disconnect
 from api.diff.shared_state import SharedState
-from api.errors import (
-    OVERLOADED,
-    TOO_MANY_REQUESTS,
-    ApiError,
-    ErrorBody,
-    Internal,
-    Malformed,
-    Unauthenticated,
+from api.services.tickets import ProgramStart, program_start
+from api.socket_backend.access import authorize
+from api.socket_backend.publishing.state_changes import NOTICES
+from api.socket_backend.queries import (
+    Change,
+    IsTokenValid,
+    LogIn,
+    MarkInUse,
+    NodeEvents,
+    OtherSessionCount,
+    SessionClaim,
+    UserEvents,
 )
-from api.http.tls import ClientStream, receive_in_turn
-from api.identity import actions
-from api.identity.tickets import ProgramStart, program_start
-from api.identity.tokens import REPORT_S
-from api.limits import request_cost
-from api.limits.pacing import pace
-from api.sockets import closing
-from api.sockets.connection import BaseConnection
-from api.sockets.encoding import Encoding, Update
-from api.sockets.timers import Timer
+from api.socket_backend.values import Caller, LoginResult, PrivateEvents
+from api.socket_backend.values import Portfolio as Now
+from api.transport.sockets import closing
+from api.transport.sockets.connection import BaseConnection
 from qaexchange.bodies.events import NoticeEvent
 
 log = logging.getLogger(__name__)

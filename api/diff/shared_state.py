@@ -8,7 +8,8 @@ from weakref import WeakSet
 
 import trio
 
-from api.context import ApiContext
+from api.access.limits import request_cost
+from api.context.parts import ApiContext
 from api.diff.market_data.graphql import ContractQueries
 from api.diff.market_data.main_contracts import MainContractTracker
 from api.diff.market_data.series import SeriesFeed
@@ -16,8 +17,7 @@ from api.diff.market_data.symbols import Symbols
 from api.diff.orders import Copies
 from api.diff.peek_reader import PeekReader
 from api.diff.push_scheduler import PushScheduler
-from api.limits import request_cost
-from api.services import Services
+from api.services.shared import Services
 
 BUDGET_WAIT_MAX_S: Final = 15.0  # half of TqSdk's timeout for quotes, charts and contracts
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.backend.values import Statement
-from api.render.objects import day, money, price
+from api.operations.responses.objects import day, money, price
+from api.socket_backend.values import Statement
 
 _LINES: Final = (
     ("期初结存 Balance b/f", "pre_balance"),

@@ -11,11 +11,11 @@ from typing import Final
 
 import trio
 
+from api.access.limits.rate import Buckets
 from api.fix.sender import Sender
-from api.limits.rate import Buckets
-from api.sockets.cork import CORK
+from api.transport.sockets.cork import CORK
 
-# The cost of an update in rows (`api.limits.request_cost`).
+# The cost of an update in rows (`api.access.limits.request_cost`).
 UPDATE_ROWS: Final = 10
 BYTES_PER_ROW: Final = 64
 BATCH: Final = 25  # charged subscriptions that catch up before other tasks run

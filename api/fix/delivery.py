@@ -10,13 +10,13 @@ from typing import Final
 
 import trio
 
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.streams import Stream
-from api.context import ApiContext
+from api.context.parts import ApiContext
 from api.fix.logon import day_start
 from api.fix.messages import compose
 from api.fix.sender import Sender
-from api.sockets.outbox import Outbox
+from api.services.fix_gateway import FixGateway
+from api.socket_backend.fix.streams import Stream
+from api.transport.sockets.outbox import Outbox
 
 PAUSE_S: Final = 0.5  # nothing is sent for this long before and after the start of a day
 NOTICED_S: Final = 5.0  # an engine has ended its day by this long after its start

@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from api.backend.values import Contract
-from api.errors import ApiError, Refused
+from api.base.errors import ApiError, Refused
 from api.fix.messages import ID_MAX, Message
+from api.socket_backend.values import Contract
 from node.exchange import rejects
 
 NAMES: Final = {

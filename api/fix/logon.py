@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from api.backend.fix.streams import Scope, Stream
 from api.fix.messages import InvalidMessage, Message, Reason
+from api.socket_backend.fix.streams import Scope, Stream
 
 EXCHANGE_ID: Final = "QAEXCHANGE"
 SCOPES: Final = {  # by TargetCompID

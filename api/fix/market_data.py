@@ -1,8 +1,8 @@
 """FIX market data: book snapshots, incremental updates, trades and trading status.
 
 Subscriptions end with the connection, and their messages are not resent. An update is computed once for all
-subscribers of the same instrument and depth, and sent by `api.sockets.fanout`. A subscription that skips updates
-(`api.fix.conflation`) costs nothing until it catches up, and then gets the net change and every trade.
+subscribers of the same instrument and depth, and sent by `api.transport.sockets.fanout`. A subscription that skips
+updates (`api.fix.conflation`) costs nothing until it catches up, and then gets the net change and every trade.
 """
 
 from __future__ import annotations
@@ -15,23 +15,23 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
-from api.backend.access import authorize
-from api.backend.fix.gateway import FixGateway
-from api.backend.interface import Backend
-from api.backend.queries import Book, MarketSnapshotOf, PrepareQuotes, ResolveInstrument
-from api.backend.values import BookUpdate, Caller, Contract, MarketSnapshot, daily_statistics
-from api.errors import ApiError, Forbidden
+from api.access.identity import actions
+from api.access.limits import request_cost
+from api.access.limits.quote_wait import QuoteWait, batches
+from api.base.errors import ApiError, Forbidden
 from api.fix import instruments
 from api.fix.conflation import Conflation
 from api.fix.messages import InvalidMessage, Message, Reason, compose, decimal, join, timestamp
 from api.fix.order_messages import text_of
-from api.identity import actions
-from api.limits import request_cost
-from api.limits.quote_wait import QuoteWait, batches
-from api.render.objects import PHASES, Level, trade_id
-from api.sockets.cork import CORK
-from api.sockets.fanout import Fanout
-from api.sockets.feed import SUBSCRIBED_MAX
+from api.operations.responses.objects import PHASES, Level, trade_id
+from api.services.fix_gateway import FixGateway
+from api.socket_backend.access import authorize
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import Book, MarketSnapshotOf, PrepareQuotes, ResolveInstrument
+from api.socket_backend.values import BookUpdate, Caller, Contract, MarketSnapshot, daily_statistics
+from api.transport.sockets.cork import CORK
+from api.transport.sockets.fanout import Fanout
+from api.transport.sockets.feed import SUBSCRIBED_MAX
 from node.exchange.types import InstrumentStatus, Phase
 
 DEPTH_MAX: Final = 50  # also what MarketDepth 0 (full book) means

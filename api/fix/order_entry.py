@@ -13,23 +13,23 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
-from api.backend import requests
-from api.backend.access import authorize
-from api.backend.fix.client_ids import ClientIds, Earlier
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.reports import Execution
-from api.backend.fix.streams import Stream
-from api.backend.queries import ResolveInstrument
-from api.backend.values import Caller, Contract
-from api.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus
+from api.access.identity import actions
+from api.base.errors import OVERLOADED, TOO_MANY_REQUESTS, ApiError, Refused, from_consensus
 from api.fix import instruments, order_messages
 from api.fix.logon import CLOCK_SKEW_S_MAX
 from api.fix.messages import Message, parse, routed, timestamp
 from api.fix.plain_orders import PlainOrders
 from api.fix.reports import execution_report
 from api.fix.sender import Sender
-from api.identity import actions
-from api.services import Services
+from api.services.fix_client_ids import ClientIds, Earlier
+from api.services.fix_gateway import FixGateway
+from api.services.shared import Services
+from api.socket_backend import requests
+from api.socket_backend.access import authorize
+from api.socket_backend.fix.reports import Execution
+from api.socket_backend.fix.streams import Stream
+from api.socket_backend.queries import ResolveInstrument
+from api.socket_backend.values import Caller, Contract
 from consensus.ports import Receipt
 from node.exchange import rejects
 from node.exchange.commands import Command

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api.backend import requests
-from api.backend.fix.reports import Execution
-from api.errors import ApiError, Refused
+from api.base.errors import ApiError, Refused
+from api.base.schemas.trading import Units
 from api.fix import instruments
 from api.fix.messages import ID_MAX, InvalidMessage, Message, Reason, compose
 from api.fix.reports import ORDER_STATUS, TIMES_IN_FORCE
-from api.render.objects import order_id
-from api.schemas.trading import Units
+from api.operations.responses.objects import order_id
+from api.socket_backend import requests
+from api.socket_backend.fix.reports import Execution
 from node.exchange import rejects
 
 CLOSE_LOTS_TAG: Final = "9077"

@@ -10,10 +10,10 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from api.backend.requests import OrderRow
 from api.fix.logon import CLOCK_SKEW_S_MAX
 from api.fix.messages import DATA_AFTER, SHAPE_TAGS_MAX, Message, epoch_seconds
 from api.fix.order_messages import OFFSETS, SIDES, TIME_CONDITIONS, UNUSUAL_TAGS
+from api.socket_backend.requests import OrderRow
 
 LAYOUTS_MAX: Final = 8  # per connection, because building an expression costs as much as a hundred orders
 _TIME: Final = r"[0-9]{8}-[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\.(?:[0-9]{3}){1,4})?"

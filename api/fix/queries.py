@@ -8,22 +8,22 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.backend import requests
-from api.backend.access import authorize
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.reports import Execution
-from api.backend.fix.streams import Stream
-from api.backend.queries import AllListed, ClientQuery, MarketSnapshotOf, ResolveInstrument, TradingDay
-from api.backend.values import Caller, Contract, MarketSnapshot
-from api.errors import PERMISSION_DENIED, ApiError, Refused
+from api.access.identity import actions
+from api.access.identity.principal import order_number
+from api.access.limits import request_cost
+from api.base.errors import PERMISSION_DENIED, ApiError, Refused
 from api.fix import instruments, order_messages
 from api.fix.messages import Message, compose, decimal, join, timestamp
 from api.fix.reports import execution_report
-from api.identity import actions
-from api.identity.principal import order_number
-from api.limits import request_cost
-from api.render.objects import CURRENCY
-from api.services import Services
+from api.operations.responses.objects import CURRENCY
+from api.services.fix_gateway import FixGateway
+from api.services.shared import Services
+from api.socket_backend import requests
+from api.socket_backend.access import authorize
+from api.socket_backend.fix.reports import Execution
+from api.socket_backend.fix.streams import Stream
+from api.socket_backend.queries import AllListed, ClientQuery, MarketSnapshotOf, ResolveInstrument, TradingDay
+from api.socket_backend.values import Caller, Contract, MarketSnapshot
 from node.exchange import rejects
 from node.exchange.types import InstrumentStatus
 from qaexchange.bodies.positions import Position

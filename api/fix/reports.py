@@ -1,4 +1,6 @@
-"""Encodes the reports of `api.backend.fix.reports` as FIX messages. This module is compiled (`node.host.native`)."""
+"""Encodes the reports of `api.socket_backend.fix.reports` as FIX messages. This module is compiled
+(`node.host.native`).
+"""
 
 from __future__ import annotations
 
@@ -6,10 +8,10 @@ from typing import Any, Final
 
 from msgspec.structs import astuple
 
-from api.backend.fix.reports import RESTATED, STATUS, TRADE, Execution, OrderTerms, Reply, Report, Resent
 from api.fix.framing import SOH, frame
 from api.fix.messages import compose, decimal, plain, timestamp
-from api.render.fields import CANCEL_REASONS, OFFSETS, SOURCES, order_id, trade_id
+from api.operations.responses.fields import CANCEL_REASONS, OFFSETS, SOURCES, order_id, trade_id
+from api.socket_backend.fix.reports import RESTATED, STATUS, TRADE, Execution, OrderTerms, Reply, Report, Resent
 from node.exchange.codes import ALL, CLOSE, PARTIALLY_FILLED
 from node.exchange.types import half_even
 

@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from api.backend.fix.streams import Stream
 from api.fix.logon import NEW_DAY_ATTEMPTS, Logon, day_start
+from api.socket_backend.fix.streams import Stream
 
 # The day starts at 12:00 UTC, which is 20:00 in Shanghai: after the settlement, and before the night session.
 START_TIME: Final = "12:00:01"

@@ -1,8 +1,8 @@
 """The outgoing half of a FIX session: assigns sequence numbers, logs them, and writes and resends messages.
 
-Reports get their numbers from the log (`api.backend.fix.streams`), and are read from there as fast as the client takes
-them. Every other message is *unlogged*. It takes the next number at once if no report can claim that number. Otherwise
-it is deferred until then, or until the next `AdvanceFixSession` command leaves a number free for it.
+Reports get their numbers from the log (`api.socket_backend.fix.streams`), and are read from there as fast as the client
+takes them. Every other message is *unlogged*. It takes the next number at once if no report can claim that number.
+Otherwise it is deferred until then, or until the next `AdvanceFixSession` command leaves a number free for it.
 
 A busy session uses automatic numbering, which saves a commit for each fill of a resting order. Its next unlogged
 message must then wait for a command that turns it off. Sessions with market data therefore never use it.
@@ -19,14 +19,14 @@ from typing import Final
 
 import trio
 
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.streams import UNLOGGED_MAX, Stream
-from api.context import ApiContext
+from api.base.ports import Outcome
+from api.context.parts import ApiContext
 from api.fix import reports
 from api.fix.messages import timestamp
-from api.ports import Outcome
-from api.sockets.connection import CONGESTED_BYTES
-from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
+from api.services.fix_gateway import FixGateway
+from api.socket_backend.fix.streams import UNLOGGED_MAX, Stream
+from api.transport.sockets.connection import CONGESTED_BYTES
+from api.transport.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt
 from node.exchange.commands import AdvanceFixSession, Command

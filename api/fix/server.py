@@ -15,14 +15,13 @@ from typing import Final
 import trio
 from cachetools import LRUCache
 
-from api.audit.origin import origin_of
-from api.backend.access import deny
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.reports import BUSTED, Execution
-from api.backend.fix.streams import UNLOGGED_MAX, Scope, Stream
-from api.backend.queries import Admit, Arm, ExceedsKeyScope, OtherSessionCount
-from api.backend.values import Caller
-from api.errors import TOO_MANY_REQUESTS, ApiError, Forbidden, Malformed, Unavailable
+from api.access.audit.origin import origin_of
+from api.access.identity import actions
+from api.access.limits import files
+from api.access.limits.pacing import pace_new
+from api.access.tls import ClientStream, receive_in_turn
+from api.base.errors import TOO_MANY_REQUESTS, ApiError, Forbidden, Malformed, Unavailable
+from api.context.monitoring.server_errors import NO_FILES
 from api.fix import schedule
 from api.fix.framing import Framer, UnreadableStream, frame
 from api.fix.logon import COMP_ID_MAX, Logon, check_sending_time, read_logon
@@ -30,14 +29,15 @@ from api.fix.market_data import Feeds
 from api.fix.messages import InvalidMessage, Message, join, parse, timestamp
 from api.fix.order_messages import text_of
 from api.fix.session import Session
-from api.http.tls import ClientStream, receive_in_turn
-from api.identity import actions
-from api.limits import files
-from api.limits.pacing import pace_new
-from api.monitoring.server_errors import NO_FILES
-from api.services import Services
-from api.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
-from api.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
+from api.services.fix_gateway import FixGateway
+from api.services.shared import Services
+from api.socket_backend.access import deny
+from api.socket_backend.fix.reports import BUSTED, Execution
+from api.socket_backend.fix.streams import UNLOGGED_MAX, Scope, Stream
+from api.socket_backend.queries import Admit, Arm, ExceedsKeyScope, OtherSessionCount
+from api.socket_backend.values import Caller
+from api.transport.sockets.connection import CLOSE_GRACE_S, RECEIVE_BYTES
+from api.transport.sockets.outbox import OUTBOX_BYTES_MAX, Outbox
 from consensus.errors import ConsensusError
 from node.exchange.commands import OpenFixSession
 

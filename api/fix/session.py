@@ -10,11 +10,9 @@ from typing import Final
 
 import trio
 
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.streams import Stream
-from api.backend.queries import IsTokenValid, MarkInUse, NodeEvents, ReadNow, SessionClaim
-from api.backend.values import Caller
-from api.errors import PERMISSION_DENIED, ApiError, Internal, Unavailable
+from api.access.limits.pacing import defer, pace
+from api.base.errors import PERMISSION_DENIED, ApiError, Internal, Unavailable
+from api.base.timers import Timer
 from api.fix.conflation import Conflation
 from api.fix.delivery import Delivery
 from api.fix.framing import UnreadableStream
@@ -25,10 +23,12 @@ from api.fix.order_entry import ORDER_TYPES, OrderEntry
 from api.fix.order_messages import text_of
 from api.fix.queries import Queries
 from api.fix.sender import Sender
-from api.limits.pacing import defer, pace
-from api.services import Services
-from api.sockets.outbox import Outbox
-from api.sockets.timers import Timer
+from api.services.fix_gateway import FixGateway
+from api.services.shared import Services
+from api.socket_backend.fix.streams import Stream
+from api.socket_backend.queries import IsTokenValid, MarkInUse, NodeEvents, ReadNow, SessionClaim
+from api.socket_backend.values import Caller
+from api.transport.sockets.outbox import Outbox
 from consensus.errors import ConsensusError
 from node.exchange import rejects
 from node.exchange.commands import OpenFixSession

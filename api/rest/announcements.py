@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.commands import admin as admin_commands
-from api.errors import Refused
-from api.identity.permissions import P, any_of
-from api.identity.principal import numbered
-from api.limits import request_cost
-from api.queries.state import paged
-from api.render import admin as admin_views
+from api.access.identity.permissions import P, any_of
+from api.access.identity.principal import numbered
+from api.access.limits import request_cost
+from api.base.errors import Refused
+from api.base.schemas import admin as schemas
+from api.operations.commands import admin as admin_commands
+from api.operations.queries.state import paged
+from api.operations.responses import admin as admin_views
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 
 READ: Final = any_of(*P)  # any role at all

@@ -8,7 +8,10 @@ from typing import Final
 
 import msgspec
 
-from api.change_ports import (
+from api.access.identity.permissions import P, any_of
+from api.access.limits import pacing, request_cost
+from api.access.limits.defaults import CONSUMER_RETRY_MS
+from api.base.change_ports import (
     START,
     TABLES,
     ChangeQuery,
@@ -19,7 +22,7 @@ from api.change_ports import (
     CursorDiverged,
     Selection,
 )
-from api.errors import (
+from api.base.errors import (
     CHANGES_HIDDEN,
     CHANGES_MISSING,
     CHANGES_PRUNED,
@@ -30,16 +33,13 @@ from api.errors import (
     Unauthenticated,
     Unavailable,
 )
-from api.http.messages import unavailable
-from api.identity.permissions import P, any_of
-from api.limits import pacing, request_cost
-from api.limits.defaults import CONSUMER_RETRY_MS
-from api.ports import OwnQueryLimit, QueryRefused, Requester, Scope, SettledScope
-from api.queries import history_pages
+from api.base.ports import OwnQueryLimit, QueryRefused, Requester, Scope, SettledScope
+from api.base.schemas import big_integers
+from api.base.schemas.changes import ChangesQuery
+from api.operations.queries import history_pages
 from api.rest.data import scope_of
 from api.rest.route import Call, Result, Route, read
-from api.schemas import big_integers
-from api.schemas.changes import ChangesQuery
+from api.transport.http.messages import unavailable
 from node.exchange.machine import Machine
 from node.views.exchange_identity import identity_of
 

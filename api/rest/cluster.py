@@ -12,14 +12,15 @@ from typing import Any, Final
 
 import trio
 
-from api.context import ApiContext
-from api.errors import BOOTSTRAPPING, CATALOGUE, OVERLOADED, SERVICE_UNAVAILABLE, ApiError, Malformed, Unavailable
-from api.identity.actions import VIEW_RISK
-from api.identity.permissions import P, any_of
-from api.identity.principal import authenticate
-from api.identity.redaction import redacted
-from api.limits.pacing import pace
-from api.monitoring.health import (
+from api.access.identity.actions import VIEW_RISK
+from api.access.identity.permissions import P, any_of
+from api.access.identity.principal import authenticate
+from api.access.identity.redaction import redacted
+from api.access.limits.pacing import pace
+from api.base.errors import BOOTSTRAPPING, CATALOGUE, OVERLOADED, SERVICE_UNAVAILABLE, ApiError, Malformed, Unavailable
+from api.base.ports import MemberHistory
+from api.base.schemas.trading import ChangeMembers, LeaderQuery, LogQuery, TransferLeadership
+from api.context.monitoring.health import (
     faults,
     forwarding_fault,
     is_leaders_api_closed,
@@ -29,14 +30,13 @@ from api.monitoring.health import (
     readiness,
     stalls,
 )
-from api.monitoring.history_copies import describe_gaps, removal_problem
-from api.monitoring.metrics import NodeSample, json_metrics
-from api.monitoring.prometheus import CONTENT_TYPE, exposition, money_exposition
-from api.ports import MemberHistory
+from api.context.monitoring.history_copies import describe_gaps, removal_problem
+from api.context.parts import ApiContext
 from api.rest import rules
 from api.rest.route import Call, Result, Route, about_node, operate, write
 from api.rest.stream import TAR, Stream
-from api.schemas.trading import ChangeMembers, LeaderQuery, LogQuery, TransferLeadership
+from api.services.metrics import NodeSample, json_metrics
+from api.services.prometheus import CONTENT_TYPE, exposition, money_exposition
 from consensus.errors import ChangeRefused, SnapshotFailed
 from consensus.ports import AddMember, Member, MemberChange, RemoveMember, ReplaceMember, ReplicaStatus
 from node.exchange.codec import encode_command

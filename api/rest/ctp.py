@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.errors import RECORD_NOT_FOUND, SERVICE_UNAVAILABLE, NotServed, Unavailable
-from api.identity.permissions import EVERYBODY
+from api.access.identity.permissions import EVERYBODY
+from api.base.errors import RECORD_NOT_FOUND, SERVICE_UNAVAILABLE, NotServed, Unavailable
+from api.base.schemas.trading import Query
 from api.rest.route import Access, Call, Result, Route
-from api.schemas.trading import Query
 from qaexchange.bodies.ctp import CtpSettings
 
 ZIP: Final = "application/octet-stream"  # generators of OpenAPI clients do not know application/zip

@@ -14,20 +14,14 @@ import msgspec
 import trio
 from msgspec import Meta
 
-from api.errors import BAD_REQUEST, ApiError
-from api.http.messages import unavailable
-from api.identity import actions
-from api.identity.permissions import Allow, P, any_of
-from api.identity.principal import Principal
-from api.limits import request_cost
-from api.ports import Form, QueryOutput, Scope, SettledScope
-from api.queries import history_pages
-from api.queries import state as queries_state
-from api.render import mifi
-from api.rest.route import Access, Call, Result, Route, read
-from api.rest.stream import Stream
-from api.schemas import big_integers
-from api.schemas.trading import (
+from api.access.identity import actions
+from api.access.identity.permissions import Allow, P, any_of
+from api.access.identity.principal import Principal
+from api.access.limits import request_cost
+from api.base.errors import BAD_REQUEST, ApiError
+from api.base.ports import Form, QueryOutput, Scope, SettledScope
+from api.base.schemas import big_integers
+from api.base.schemas.trading import (
     INT64_MAX,
     PERIODS,
     BigIntegers,
@@ -39,6 +33,12 @@ from api.schemas.trading import (
     ReadQuery,
     Text,
 )
+from api.operations.queries import history_pages
+from api.operations.queries import state as queries_state
+from api.operations.responses import mifi
+from api.rest.route import Access, Call, Result, Route, read
+from api.rest.stream import Stream
+from api.transport.http.messages import unavailable
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.machine import Machine
 

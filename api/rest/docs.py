@@ -151,13 +151,13 @@ async def asyncapi_document(call: Call) -> Result:
 
 
 def _sockets(url: str | None) -> bytes:
-    from api.spec.openapi import socket_document
+    from api.server.spec.openapi import socket_document
 
     return socket_document(url)
 
 
 def _routes(routes: tuple[Route, ...]) -> bytes:
-    from api.spec.openapi import rest_document
+    from api.server.spec.openapi import rest_document
 
     return rest_document(routes)
 

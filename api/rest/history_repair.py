@@ -11,12 +11,12 @@ from typing import Annotated, Final
 
 from msgspec import Meta
 
-from api.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError
-from api.identity.permissions import Allow
-from api.ports import QueryRefused
+from api.access.identity.permissions import Allow
+from api.base.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError
+from api.base.ports import QueryRefused
+from api.base.schemas.trading import INT64_MAX, Body, BodyReader, Id, ReadQuery
 from api.rest.route import Access, Call, Result, Route
 from api.rest.stream import Stream
-from api.schemas.trading import INT64_MAX, Body, BodyReader, Id, ReadQuery
 
 BINARY: Final = "application/octet-stream"
 NODES: Final = Allow(nodes=True)

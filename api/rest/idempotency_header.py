@@ -21,12 +21,12 @@ from zlib import crc32
 import msgspec
 from msgspec.structs import replace
 
-from api.commands.trading import item_request_id
-from api.context import ApiContext
-from api.errors import REJECTED_STATUS, Refused
+from api.base.errors import REJECTED_STATUS, Refused
+from api.base.schemas.trading import Batch, BatchCancel, IdempotentQuery, ModifyConditional
+from api.context.parts import ApiContext
+from api.operations.commands.trading import item_request_id
 from api.rest.route import Access, Route
 from api.rest.stored_keys import KEPT_ELSEWHERE, StoredKeys, key_field, key_field_of, named_account
-from api.schemas.trading import Batch, BatchCancel, IdempotentQuery, ModifyConditional
 from node.exchange import rejects
 from node.exchange.codec import encode_command
 from node.exchange.commands import CancelOrder, Command, PlaceOrder

@@ -11,14 +11,14 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from api.commands.trading import item_request_id
-from api.context import ApiContext
-from api.errors import ApiError, ErrorBody, is_about_request
-from api.http.messages import HttpRequest
+from api.base.errors import ApiError, ErrorBody, is_about_request
+from api.base.schemas.trading import BatchCancel, read_query
+from api.context.parts import ApiContext
+from api.operations.commands.trading import item_request_id
 from api.rest import idempotency_header
 from api.rest.route import Route
 from api.rest.stored_keys import KEPT_ELSEWHERE, StoredKeys, key_field_of
-from api.schemas.trading import BatchCancel, read_query
+from api.transport.http.messages import HttpRequest
 from node.exchange import rejects
 from node.exchange.codec import decode_command
 from node.exchange.identity.users import User

@@ -7,17 +7,17 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from api.errors import Malformed
-from api.identity import actions
-from api.limits import request_cost
-from api.limits.quote_wait import CONTRACTS_MAX
-from api.queries import history_pages, products, public_trades
-from api.queries import state as queries_state
-from api.render import book
-from api.render import objects as render
+from api.access.identity import actions
+from api.access.limits import request_cost
+from api.access.limits.quote_wait import CONTRACTS_MAX
+from api.base.errors import Malformed
+from api.base.schemas import trading as trading_schemas
+from api.operations.queries import history_pages, products, public_trades
+from api.operations.queries import state as queries_state
+from api.operations.responses import book
+from api.operations.responses import objects as render
 from api.rest.admin.calendar import session
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import ENDED
 from node.exchange.machine import Machine

@@ -1,5 +1,5 @@
 """Monitoring routes for administrators. Values are computed on request; scalars are declared in
-`api.monitoring.metrics`.
+`api.services.metrics`.
 
 Each node measures itself, so use `level=stale` to query a node other than the leader.
 """
@@ -9,12 +9,12 @@ from __future__ import annotations
 import sys
 from typing import Any, Final
 
-from api.identity.permissions import P, any_of
-from api.monitoring.metrics import NodeSample, json_metrics
-from api.queries import state as queries_state
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.schemas import trading as trading_schemas
+from api.operations.queries import state as queries_state
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
+from api.services.metrics import NodeSample, json_metrics
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.book import Side
 from node.exchange.markets.market_account import profit_units

@@ -1,7 +1,7 @@
 """Routes that serve the web pages built by `api/web/hatch_build.py`.
 
-Files are read once and kept compressed. `api.http.content_encoding` decompresses them for clients that do not accept
-gzip.
+Files are read once and kept compressed. `api.server.http_servers.content_encoding` decompresses them for clients that
+do not accept gzip.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
-from api.built_pages import DIST, why_missing
-from api.errors import RECORD_NOT_FOUND, NotServed
-from api.http.origins import page_policy
+from api.base.built_pages import DIST, why_missing
+from api.base.errors import RECORD_NOT_FOUND, NotServed
 from api.rest.route import Call, Result, Route, about_node
+from api.transport.http.origins import page_policy
 
 HTML: Final = "text/html; charset=utf-8"
 KINDS: Final = {

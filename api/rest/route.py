@@ -9,21 +9,21 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from api.audit.origin import origin_of
-from api.commands.trading import check_admission, require_disk_space
-from api.context import ApiContext
-from api.errors import Refused, Unauthenticated, from_consensus
-from api.identity.permissions import Allow
-from api.identity.principal import Principal
-from api.identity.redaction import check_names, redacted
-from api.limits import chunking, request_cost
-from api.ports import Trace
-from api.render.objects import ReceiptBody
+from api.access.audit.origin import origin_of
+from api.access.identity.permissions import Allow
+from api.access.identity.principal import Principal
+from api.access.identity.redaction import check_names, redacted
+from api.access.limits import chunking, request_cost
+from api.base.errors import Refused, Unauthenticated, from_consensus
+from api.base.ports import Trace
+from api.base.schemas import big_integers
+from api.base.schemas.encoding import encode
+from api.base.schemas.trading import BodyReader, ReadQuery, WriteQuery
+from api.context.parts import ApiContext
+from api.operations.commands.trading import check_admission, require_disk_space
+from api.operations.responses.objects import ReceiptBody
 from api.rest.stream import Stream
-from api.schemas import big_integers
-from api.schemas.encoding import encode
-from api.schemas.trading import BodyReader, ReadQuery, WriteQuery
-from api.services import Services
+from api.services.shared import Services
 from node.exchange import rejects
 from node.exchange.codec import encode_command, with_origin
 from node.exchange.commands import Command

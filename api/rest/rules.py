@@ -11,13 +11,13 @@ from typing import Annotated, Any, Final
 
 from msgspec import Meta
 
-from api.context import ApiContext
-from api.errors import RULES_UNKNOWN, ApiError, Refused
-from api.identity.permissions import P, any_of
-from api.ports import MemberRules
-from api.render.issued_keys import LISTED_MAX, to_be_suspended
+from api.access.identity.permissions import P, any_of
+from api.base.errors import RULES_UNKNOWN, ApiError, Refused
+from api.base.ports import MemberRules
+from api.base.schemas.trading import Body
+from api.context.parts import ApiContext
+from api.operations.responses.issued_keys import LISTED_MAX, to_be_suspended
 from api.rest.route import Call, Result, Route, write
-from api.schemas.trading import Body
 from node.exchange import rejects
 from node.exchange.commands import RaiseRules
 from node.exchange.levels.rules import LEVELS, NEWEST, Rules

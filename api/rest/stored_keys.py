@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api.identity.principal import numbered, open_accounts
+from api.access.identity.principal import numbered, open_accounts
+from api.base.schemas.trading import Batch
 from api.rest.route import Route
-from api.schemas.trading import Batch
 from node.exchange.identity.users import User
 from node.exchange.limits.idempotency import IdempotencyKeys, Request
 from node.exchange.machine import Machine

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.http.messages import Stream
+from api.transport.http.messages import Stream
 
 __all__ = ["TAR", "Stream"]
 

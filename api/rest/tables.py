@@ -8,16 +8,16 @@ from typing import Annotated, Final
 import trio
 from msgspec import Meta
 
-from api.errors import Malformed
-from api.identity.permissions import P, any_of
-from api.limits import request_cost
-from api.queries.products import main_contracts
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.access.limits import request_cost
+from api.base.errors import Malformed
+from api.base.schemas.trading import Body, BodyReader, ReadQuery
+from api.operations.queries.products import main_contracts
+from api.operations.responses import objects as render
+from api.operations.tables.holidays import read_holidays
+from api.operations.tables.orders import read_orders
+from api.operations.tables.text import COLUMNS_MAX
 from api.rest.route import Access, Call, Result, Route
-from api.schemas.trading import Body, BodyReader, ReadQuery
-from api.tables.holidays import read_holidays
-from api.tables.orders import read_orders
-from api.tables.text import COLUMNS_MAX
 
 BYTES_PER_ROW: Final = 4  # bytes of a table that count as one row of request cost
 

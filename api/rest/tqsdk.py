@@ -1,7 +1,7 @@
 """The HTTP routes that the Python trading library TqSdk calls: login, contracts, holidays and main contracts.
 
 Paths and responses imitate the service that TqSdk uses by default. The token that it receives is valid only for
-`/ws/diff` (`api.identity.tickets`).
+`/ws/diff` (`api.services.tickets`).
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
-from api.errors import Malformed, Refused
-from api.identity.logins import log_in
-from api.identity.permissions import PUBLIC
-from api.identity.tickets import LIFE_HOURS, Tickets
-from api.limits.dead_credentials import checking_login
-from api.queries.products import past_main_contracts
+from api.access.identity.permissions import PUBLIC
+from api.access.limits.dead_credentials import checking_login
+from api.base.errors import Malformed, Refused
+from api.base.schemas.encoding import encode
+from api.base.schemas.trading import BodyReader, Query, WriteQuery
+from api.operations.queries.products import past_main_contracts
 from api.rest.route import Access, Call, Result, Route, about_node
-from api.schemas.encoding import encode
-from api.schemas.trading import BodyReader, Query, WriteQuery
+from api.services.logins import log_in
+from api.services.tickets import LIFE_HOURS, Tickets
 from node.exchange import rejects
 from node.exchange.contracts.main_contracts import by_product
 from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second, trading_day_at

@@ -18,14 +18,14 @@ from typing import Final
 
 import trio
 
-from api.backend.queries import AllListed
-from api.backend.values import Announced
-from api.schemas.trading import PERIODS
-from api.services import Services
+from api.base.frame_encoding import Broadcast, Update, payload_of
+from api.base.schemas.trading import PERIODS
+from api.services.shared import Services
 from api.shm.writer import MarketFile
-from api.sockets.encoding import Broadcast, Update, payload_of
-from api.sockets.feed import Feed, FeedKey
-from api.sockets.market import Market, open_muted_feed
+from api.socket_backend.queries import AllListed
+from api.socket_backend.values import Announced
+from api.transport.sockets.feed import Feed, FeedKey
+from api.transport.sockets.market import Market, open_muted_feed
 from api.ws import channels
 from api.ws.codec import JSON
 from qaexchange.market_file import STALE_S

@@ -31,7 +31,8 @@ class Pages(BuildHookInterface[Any]):
         self.dist = self.web / "dist"
 
     def _source_hash(self) -> str:
-        built_pages = runpy.run_path(str(self.web.with_name("built_pages.py")))  # the package is not installed yet
+        source = self.web.parent / "base" / "built_pages.py"
+        built_pages = runpy.run_path(str(source))  # the package is not installed yet
         return str(built_pages["source_hash"](self.web))
 
     def _is_current(self) -> bool:

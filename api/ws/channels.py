@@ -1,4 +1,5 @@
-"""The market data feeds of `/ws`. Each message is built once for all subscribers, and sent by `api.sockets.fanout`.
+"""The market data feeds of `/ws`. Each message is built once for all subscribers, and sent by
+`api.transport.sockets.fanout`.
 
 Trades and closed bars are never skipped, so a slow client is disconnected when its queue fills. Of other messages, it
 gets the latest state once it has caught up.
@@ -13,17 +14,17 @@ from typing import Final
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.queries import MarketSnapshotOf, TradingDay
-from api.backend.values import Announced, BookUpdate, Changed, MarketSnapshot, daily_statistics
-from api.render import book
-from api.render import objects as render
-from api.render.objects import money, price, public_trade
-from api.schemas.trading import PERIODS
-from api.sockets.encoding import Broadcast
-from api.sockets.feed import Feed, FeedKey
-from api.sockets.klines import KlineFeed
-from api.sockets.market import Market
+from api.base.frame_encoding import Broadcast
+from api.base.schemas.trading import PERIODS
+from api.operations.responses import book
+from api.operations.responses import objects as render
+from api.operations.responses.objects import money, price, public_trade
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import MarketSnapshotOf, TradingDay
+from api.socket_backend.values import Announced, BookUpdate, Changed, MarketSnapshot, daily_statistics
+from api.transport.sockets.feed import Feed, FeedKey
+from api.transport.sockets.klines import KlineFeed
+from api.transport.sockets.market import Market
 from api.ws import messages
 from node.views.candles import DAY, Bar, daily_start_ns
 from qaexchange.bodies.events import BookDelta, BookSnapshot

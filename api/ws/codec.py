@@ -16,11 +16,11 @@ from typing import Any, Final
 import msgspec
 from websockets.frames import Opcode
 
-from api.errors import Malformed
-from api.schemas import big_integers
-from api.schemas.encoding import encode
-from api.schemas.trading import NUMBERS_CACHED, BodyReader, read_coerced, read_decimal, read_number
-from api.sockets.encoding import Encoding
+from api.base.errors import Malformed
+from api.base.frame_encoding import Encoding
+from api.base.schemas import big_integers
+from api.base.schemas.encoding import encode
+from api.base.schemas.trading import NUMBERS_CACHED, BodyReader, read_coerced, read_decimal, read_number
 from api.ws.requests import AnyRequest, Envelope, OrderSummary, PackedParts
 
 Payload = bytes | bytearray | memoryview

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from api.backend.values import PrivateEvents
-from api.sockets.connection import BaseConnection
-from api.sockets.encoding import Update
+from api.base.frame_encoding import Update
+from api.socket_backend.values import PrivateEvents
+from api.transport.sockets.connection import BaseConnection
 from api.ws import requests as rq
 from api.ws.codec import JSON, Codec, Payload
 from api.ws.json_events import IS_COMPILED, to_json_array

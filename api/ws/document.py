@@ -12,8 +12,8 @@ from typing import Any, Final, get_args
 
 import msgspec
 
-from api.sockets import closing
-from api.spec.required_fields import always
+from api.base.schemas.required_fields import always
+from api.transport.sockets import closing
 from api.ws import messages, requests
 
 PATH: Final = Path(__file__).with_name("PROTOCOL.md")

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from api.backend.values import Caller
-from api.services import Services
-from api.sockets.connection import BaseConnection
-from api.sockets.protocol import SocketProtocol
+from api.services.shared import Services
+from api.socket_backend.values import Caller
+from api.transport.sockets.connection import BaseConnection
+from api.transport.sockets.protocol import SocketProtocol
 from api.ws.codec import SUBPROTOCOLS, Codec
 from api.ws.public import PublicSession
 from api.ws.session import Session

@@ -15,7 +15,10 @@ from msgspec import Raw
 from msgspec.structs import replace
 from mypy_extensions import i64, u8
 
-from api.backend.publishing.saved_orders import (
+from api.base.frame_encoding import Broadcast
+from api.base.schemas.encoding import encode
+from api.operations.responses import fields
+from api.socket_backend.publishing.saved_orders import (
     FILLED_COST_AT,
     INSERT_TIME_AT,
     LEFT_AT,
@@ -26,10 +29,7 @@ from api.backend.publishing.saved_orders import (
     SavedOrders,
     Scope,
 )
-from api.backend.values import PrivateEvents, TradeSide
-from api.render import fields
-from api.schemas.encoding import encode
-from api.sockets.encoding import Broadcast
+from api.socket_backend.values import PrivateEvents, TradeSide
 from api.ws.private_events import message
 from node.exchange.codes import MARKET
 from node.exchange.types import MONEY_SCALE, half_even

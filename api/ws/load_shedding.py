@@ -11,8 +11,8 @@ from functools import lru_cache
 
 import msgspec
 
-from api.backend.requests import MessageId
-from api.errors import for_socket, from_consensus
+from api.base.errors import for_socket, from_consensus
+from api.socket_backend.requests import MessageId
 from api.ws import messages as ms
 from api.ws.codec import Codec, Payload
 from consensus.errors import Overloaded

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import msgspec
 
-from api.backend.replies import DATA as DATA
-from api.backend.replies import OrderResponse as OrderResponse
-from api.backend.replies import QueryResponse as QueryResponse
-from api.backend.replies import Reply as Reply
-from api.backend.requests import MessageId
-from api.errors import ErrorBody
+from api.base.errors import ErrorBody
+from api.socket_backend.replies import DATA as DATA
+from api.socket_backend.replies import OrderResponse as OrderResponse
+from api.socket_backend.replies import QueryResponse as QueryResponse
+from api.socket_backend.replies import Reply as Reply
+from api.socket_backend.requests import MessageId
 from qaexchange.bodies import announcements, market, trades
 from qaexchange.bodies.accounts import Account
 from qaexchange.bodies.events import (

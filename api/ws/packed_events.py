@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from librt.strings import BytesWriter, write_i32_le, write_i64_le
 
-from api.backend.publishing.saved_orders import OrderSaver, SavedOrders
-from api.backend.values import OrderChange, TradeSide
-from api.render import fields
+from api.operations.responses import fields
+from api.socket_backend.publishing.saved_orders import OrderSaver, SavedOrders
+from api.socket_backend.values import OrderChange, TradeSide
 from qaexchange.bodies.packed import PackedEvents
 
 _TRADE_SIDE: Final[Any] = TradeSide

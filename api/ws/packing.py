@@ -10,7 +10,7 @@ from typing import Any, Final
 from librt.strings import BytesWriter, write_i32_le, write_i64_le
 from msgspec.structs import replace
 
-from api.commands.order_results import RawOutcome, raw_of
+from api.operations.commands.order_results import RawOutcome, raw_of
 from api.ws import messages as ms
 from qaexchange.bodies.orders import Outcome
 

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api.backend.publishing.saved_accounts import SavedAccount, saved_account
-from api.backend.publishing.saved_orders import SavedOrders
-from api.backend.values import OrderChange, PrivateEvent, PrivateEvents, TradeSide
-from api.render.fields import account_fields, order_fields, own_trade_fields, position_values
-from api.sockets.encoding import Broadcast
+from api.base.frame_encoding import Broadcast
+from api.operations.responses.fields import account_fields, order_fields, own_trade_fields, position_values
+from api.socket_backend.publishing.saved_accounts import SavedAccount, saved_account
+from api.socket_backend.publishing.saved_orders import SavedOrders
+from api.socket_backend.values import OrderChange, PrivateEvent, PrivateEvents, TradeSide
 from api.ws.packed_events import packed_events
 from qaexchange.bodies.events import AccountEvent, OrderEvent, TradeEvent
 from qaexchange.bodies.positions import Position

@@ -7,14 +7,14 @@ from typing import Any, Final
 
 import trio
 
-from api.backend.queries import ExchangeIdentity, NodeEvents
-from api.errors import ApiError, Forbidden, Unauthenticated
-from api.limits.connections import mark_known
-from api.services import Services
-from api.sockets import closing
-from api.sockets.connection import BaseConnection
-from api.sockets.encoding import Broadcast
-from api.sockets.timers import Timer
+from api.access.limits.connections import mark_known
+from api.base.errors import ApiError, Forbidden, Unauthenticated
+from api.base.frame_encoding import Broadcast
+from api.base.timers import Timer
+from api.services.shared import Services
+from api.socket_backend.queries import ExchangeIdentity, NodeEvents
+from api.transport.sockets import closing
+from api.transport.sockets.connection import BaseConnection
 from api.ws import idle_pings
 from api.ws import messages as ms
 from api.ws import requests as rq

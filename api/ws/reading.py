@@ -6,9 +6,9 @@ from typing import Any, Final
 
 import msgspec
 
-from api.backend.records import records_of
-from api.backend.requests import ROW_REQUESTS, MessageId
-from api.errors import ApiError, Malformed
+from api.base.errors import ApiError, Malformed
+from api.socket_backend.records import records_of
+from api.socket_backend.requests import ROW_REQUESTS, MessageId
 from api.ws.codec import Codec, Payload
 from qaexchange.bodies.packed import PackedRecords
 

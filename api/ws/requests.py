@@ -1,4 +1,4 @@
-"""The messages that a client may send on `/ws`: session requests, and those in `api.backend.requests`."""
+"""The messages that a client may send on `/ws`: session requests, and those in `api.socket_backend.requests`."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Annotated, Literal, get_args
 import msgspec
 from msgspec import Meta
 
-from api.backend.requests import (
+from api.base.schemas.trading import Id, Period, Text
+from api.operations.responses.book import Depth
+from api.socket_backend.requests import (
     AnyQuery,
     AnyRow,
     MessageId,
     Order,
     Request,
 )
-from api.render.book import Depth
-from api.schemas.trading import Id, Period, Text
-from api.sockets.feed import SUBSCRIBED_MAX
+from api.transport.sockets.feed import SUBSCRIBED_MAX
 from qaexchange.bodies.packed import PackedId, PackedRecords
 
 Channel = Literal[

@@ -7,20 +7,20 @@ from typing import Final
 
 import trio
 
-from api.backend.publishing.changes import EVERY
-from api.backend.queries import Change, ResolveInstrument
-from api.backend.values import Announced, Caller, Changed
-from api.errors import Forbidden, Malformed
-from api.identity import actions
-from api.identity.permissions import Allow, P, any_of
-from api.limits import request_cost
-from api.schemas.trading import PERIODS
-from api.services import Services
-from api.sockets import closing
-from api.sockets.connection import BaseConnection
-from api.sockets.encoding import Broadcast, Update
-from api.sockets.feed import SUBSCRIBED_MAX, Feed, FeedKey
-from api.sockets.market import open_muted_feed
+from api.access.identity import actions
+from api.access.identity.permissions import Allow, P, any_of
+from api.access.limits import request_cost
+from api.base.errors import Forbidden, Malformed
+from api.base.frame_encoding import Broadcast, Update
+from api.base.schemas.trading import PERIODS
+from api.services.shared import Services
+from api.socket_backend.publishing.state_changes import EVERY
+from api.socket_backend.queries import Change, ResolveInstrument
+from api.socket_backend.values import Announced, Caller, Changed
+from api.transport.sockets import closing
+from api.transport.sockets.connection import BaseConnection
+from api.transport.sockets.feed import SUBSCRIBED_MAX, Feed, FeedKey
+from api.transport.sockets.market import open_muted_feed
 from api.ws import channels
 from api.ws import requests as rq
 from api.ws.codec import Codec

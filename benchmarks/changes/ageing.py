@@ -8,8 +8,8 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from api.change_ports import TABLES, ChangeQuery
-from api.ports import QueryLimits, Requester
+from api.base.change_ports import TABLES, ChangeQuery
+from api.base.ports import QueryLimits, Requester
 from node.exchange.machine import Machine
 from node.history.past_changes import PastChanges
 from node.history.query_pool import QueryPool

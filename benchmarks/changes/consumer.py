@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from api.schemas.changes import LIMIT_MAX
+from api.base.schemas.changes import LIMIT_MAX
 
 _END: Final = re.compile(rb'"cursor":"([^"]+)","has_more":(true|false)')
 _END_BYTES: Final = 200

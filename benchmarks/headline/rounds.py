@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.settings import PASSWORD_COST_MIN
+from api.base.settings import PASSWORD_COST_MIN
 from benchmarks import api_server
 from benchmarks.environment import tree_cpu_seconds
 from benchmarks.headline.builds import Build

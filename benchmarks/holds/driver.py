@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, TextIO
 import httpx
 
 from api.rest import ROUTES
-from api.spec.examples import example_of
+from api.server.spec.examples import example_of
 from benchmarks.holds.exchange import PASSWORD
 from node.host.config.loader import ClusterConfig
 

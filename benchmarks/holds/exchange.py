@@ -10,7 +10,7 @@ from typing import Final
 
 import bcrypt
 
-from api.limits.chunking import chunks
+from api.access.limits.chunking import chunks
 from benchmarks.old_exchange.directory import write_snapshots
 from consensus.log import entry
 from consensus.log.log_records import LogEntryRecord

@@ -6,9 +6,9 @@ import base64
 import time
 from typing import Any, Final
 
-from api.identity import node_tokens
-from api.identity.node_keys import NodeKeys
-from api.identity.tokens import TokenKeys
+from api.access.identity import node_tokens
+from api.access.identity.node_keys import NodeKeys
+from api.access.identity.tokens import TokenKeys
 from benchmarks.holds.driver import TIMERS_S, Driver, require
 from benchmarks.holds.exchange import ACID, CASH, COPPER, MEAL, PASSWORD
 from benchmarks.holds.traders import count_stops, set_up_second_factor

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import pyotp
 
-from api.schemas.changes import LIMIT_MAX
-from api.schemas.trading import BATCH_MAX
+from api.base.schemas.changes import LIMIT_MAX
+from api.base.schemas.trading import BATCH_MAX
 from benchmarks.holds import sockets
 from benchmarks.holds.driver import BY_NAME, TIMERS_S, Driver, require
 from benchmarks.holds.exchange import ACID, COPPER, HELD, MEAL, PASSWORD

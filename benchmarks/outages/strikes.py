@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 import trio
 
-from api.http.leader_proxy import connect, tunnel
+from api.transport.http.leader_proxy import connect, tunnel
 from benchmarks.headline.builds import Build
 from benchmarks.headline.rounds import leader_of, running
 from benchmarks.outages.clients import MARK, PASSWORD, Job

@@ -7,6 +7,7 @@ account each, and writes their tokens and account ids to `logins`.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -54,8 +55,9 @@ async def publish(path: trio.Path, text: str) -> None:
 
 def run_with_enrolment(*arguments: Any, **options: Any) -> Any:
     """Stand in for `trio.run`. By then the node has loaded its compiled modules, so its server may be imported."""
-    from api import server
+    from node.server.app import serve_api
 
+    server: Any = sys.modules[serve_api.__module__]  # its name depends on the release
     create = server.services_for
 
     def services_for(context: Any) -> Any:

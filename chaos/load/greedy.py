@@ -23,8 +23,8 @@ import msgspec
 import trio
 import trio_websocket
 
-from api.errors import CATALOGUE
-from api.schemas.coercion import PERIODS
+from api.base.errors import CATALOGUE
+from api.base.schemas.coercion import PERIODS
 from chaos.records.history import Refusal
 
 Connection = trio_websocket.WebSocketConnection

@@ -30,7 +30,7 @@ from chaos.results.outages import WRITES, Outage, OutageMeter
 SLICES: Final = 240  # buckets on the time axis
 NOTES_MAX: Final = 200
 CHANGES: Final = WRITES
-CLUSTER_CODES: Final = 5_000  # codes from here up are cluster errors, not exchange rejections (api/errors.py)
+CLUSTER_CODES: Final = 5_000  # codes from here up are cluster errors, not exchange rejections (api/base/errors.py)
 # Seconds without an acknowledgement: (goal, stretch goal) for p50, p99 and max.
 GATES: Final[dict[str, tuple[tuple[float | None, float | None], ...]]] = {
     "SIGKILL": ((0.5, 0.3), (1.0, 0.5), (1.5, 0.8)),

@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.backend.fix.streams import USER_SESSIONS_MAX
+from api.socket_backend.fix.streams import USER_SESSIONS_MAX
 from chaos.checkers import greedy as judged
 from chaos.context import PROGRESS_TIMEOUT_S, ScenarioContext
 from chaos.faults import NotInjected

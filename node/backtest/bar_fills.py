@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from api.errors import ApiError, Refused
-from api.render import objects as render
+from api.base.errors import ApiError, Refused
+from api.operations.responses import objects as render
 from node.backtest.bar_feed import BarFeed
 from node.backtest.bar_store import CLOSE, ENDS, HIGH, LOW, OPEN, OPENS, VOLUME
 from node.backtest.host import BacktestHost

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from api import private_cache
+from api.base import private_cache
 from node.host.errors import OperatorError
 from qaexchange.user_folders import user_folder
 from storage import system
@@ -25,7 +25,8 @@ SCRATCH_SECONDS_MAX: Final = 86_400  # an older scratch folder is left from a co
 _SCRATCH: Final = "tmp"  # the prefix of those folders
 # The packages that convert
 _SOURCES: Final = (
-    "api/tables node/backtest node/exchange node/prices/generator node/prices/playback node/recordings node/terms"
+    "api/operations/tables node/backtest node/exchange node/prices/generator node/prices/playback "
+    "node/recordings node/terms"
 )
 
 

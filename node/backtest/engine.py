@@ -11,8 +11,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from operator import itemgetter
 
-from api.errors import ApiError, Refused
-from api.render import objects as render
+from api.base.errors import ApiError, Refused
+from api.operations.responses import objects as render
 from node.backtest.bars import COLUMNS
 from node.backtest.costs import Costs
 from node.backtest.feed import Feed

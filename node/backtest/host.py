@@ -10,11 +10,11 @@ from typing import Final
 
 import msgspec
 
-from api.commands.trading import order_command, price_ticks
-from api.errors import ApiError, Malformed
-from api.identity.principal import order_number
-from api.render import objects as render
-from api.schemas.trading import OrderTerms, Units, read_decimal, read_number
+from api.access.identity.principal import order_number
+from api.base.errors import ApiError, Malformed
+from api.base.schemas.trading import OrderTerms, Units, read_decimal, read_number
+from api.operations.commands.trading import order_command, price_ticks
+from api.operations.responses import objects as render
 from node.backtest.costs import Costs
 from node.backtest.exchange import LocalExchange
 from node.backtest.markets import Market

@@ -14,7 +14,7 @@ from typing import BinaryIO
 
 from msgspec.structs import replace
 
-from api.render import objects as render
+from api.operations.responses import objects as render
 from node.backtest.bar_feed import BarFeed
 from node.backtest.bar_fills import BarFills
 from node.backtest.bar_store import OPEN, StoredContract, StoredDay

@@ -28,8 +28,8 @@ from typing import Final
 import trio
 from msgspec import structs
 
-from api.backend.publishing.hub import Hub
-from api.ports import MemberRules
+from api.base.ports import MemberRules
+from api.socket_backend.publishing.hub import Hub
 from consensus.errors import ConsensusError
 from consensus.log import entry
 from consensus.replica import Replica

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from api.backend.publishing.hub import Hub
+from api.socket_backend.publishing.hub import Hub
 from consensus.log import entry
 from consensus.log.log_records import LogEntryRecord
 from node.backup.archive import BackupError

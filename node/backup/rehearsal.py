@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import msgspec
 
-from api.render import objects as render
-from api.render.issued_keys import to_be_suspended
+from api.operations.responses import objects as render
+from api.operations.responses.issued_keys import to_be_suspended
 from consensus.log import entry
 from node.backup.rebuild import Step, replay
 from node.backup.sources import Source

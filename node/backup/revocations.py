@@ -12,7 +12,7 @@ from collections.abc import Container, Iterable
 from itertools import count
 from typing import Final, NamedTuple
 
-from api.identity.permissions import role_names
+from api.access.identity.permissions import role_names
 from node.backup.id_jump import NO_PASSWORD
 from node.exchange.events import Event, RolesChanged, UserStatusChanged
 from node.exchange.execution.risk import lacks_trading_role

@@ -30,7 +30,7 @@ import msgspec
 import trio
 from msgspec import structs
 
-from api.ports import BackupsPort, MemberRules, ReplicaPort
+from api.base.ports import BackupsPort, MemberRules, ReplicaPort
 from consensus.errors import ConsensusError
 from node.backup import retention
 from node.backup.archive import BackupError, SealCheck

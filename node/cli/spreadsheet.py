@@ -1,5 +1,5 @@
-"""Reads spreadsheet files for CLI commands (using `api.tables`), and escapes the cells of the CSV files that they
-write.
+"""Reads spreadsheet files for CLI commands (using `api.operations.tables`), and escapes the cells of the CSV files that
+they write.
 """
 
 from __future__ import annotations
@@ -8,9 +8,9 @@ import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from api.tables import encodings
-from api.tables.problems import Unreadable
-from api.tables.reader import BYTES_MAX, HEADER_WITHIN, ROWS_MAX, Column, Row, Table, read_table
+from api.operations.tables import encodings
+from api.operations.tables.problems import Unreadable
+from api.operations.tables.reader import BYTES_MAX, HEADER_WITHIN, ROWS_MAX, Column, Row, Table, read_table
 from node.host.errors import OperatorError
 from storage.formulas import escape_formulas
 

@@ -22,7 +22,7 @@ import typer
 from rich.console import RenderableType
 from typer.models import ArgumentInfo, OptionInfo
 
-from api.schemas import coercion as coercion_schemas
+from api.base.schemas import coercion as coercion_schemas
 from node.cli.cluster import RequestFailed
 from node.cli.credentials import connected
 from node.cli.numbers import decimal

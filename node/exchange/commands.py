@@ -667,7 +667,7 @@ class LoseSession(Command, frozen=True, tag=37):
     connection: str
 
 
-# FIX sessions (`api.backend.fix.streams`)
+# FIX sessions (`api.socket_backend.fix.streams`)
 
 
 class OpenFixSession(Command, frozen=True, tag=120):

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from node.exchange.admin.contests import Status
 from node.exchange.codes import OPEN
-from node.exchange.contracts.change_state import FOLLOWING
 from node.exchange.contracts.instruments import Instrument
+from node.exchange.contracts.term_change_state import FOLLOWING
 from node.exchange.execution import auction, limit_priority
 from node.exchange.execution.book import BEYOND_KEYS
 from node.exchange.funds import clearing

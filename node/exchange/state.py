@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from node.exchange import rejects
 from node.exchange.admin.contests import Contests
 from node.exchange.commands import Command
-from node.exchange.contracts.change_state import RunningChange
+from node.exchange.contracts.term_change_state import RunningChange
 from node.exchange.events import Event
 from node.exchange.execution.matching import Matcher
 from node.exchange.execution.risk import RiskParameters

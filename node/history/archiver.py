@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from api.ports import QueryRefused
+from api.base.ports import QueryRefused
 from node.history.query_pool import QueryDamageError, QueryPool
 from node.history.store import History
 from node.host.runtime.logs import fields

@@ -7,8 +7,8 @@ from functools import partial
 
 import trio
 
-from api.cancellation import departure_check, while_connected
-from api.change_ports import ChangeQuery, Changes, Cursor, CursorDiverged
+from api.base.cancellation import departure_check, while_connected
+from api.base.change_ports import ChangeQuery, Changes, Cursor, CursorDiverged
 from node.exchange.machine import Machine
 from node.history.change_pages import read_page
 from node.history.change_tail import Filter

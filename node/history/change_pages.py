@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
-from api.change_ports import Changes
-from api.limits import pacing
+from api.access.limits import pacing
+from api.base.change_ports import Changes
 from node.history.change_tail import Batch, Filter
 from storage import changes
 from storage.changes import ROWS_PER_PIECE, Change, Entry, Stored, estimate_rows, index_of

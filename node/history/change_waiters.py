@@ -11,8 +11,8 @@ from typing import Final
 
 import trio
 
-from api.limits import pacing
-from api.limits.chunking import chunks, pause_after
+from api.access.limits import pacing
+from api.access.limits.chunking import chunks, pause_after
 from storage import changes
 from storage.changes import Entry, Stored
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from api.context import ApiContext
-from api.queries.history_pages import rows_of, run_series
+from api.context.parts import ApiContext
+from api.operations.queries.history_pages import rows_of, run_series
 from node.views.candles import Candles
 
 

@@ -12,8 +12,8 @@ from typing import Final
 
 import trio
 
-from api.change_ports import ChangeQuery, Changes, ChangesMissing, ChangesPruned, CursorDiverged
-from api.ports import Requester
+from api.base.change_ports import ChangeQuery, Changes, ChangesMissing, ChangesPruned, CursorDiverged
+from api.base.ports import Requester
 from node.history.archived_changes import ArchiveIndex, Gap
 from node.history.query_pool import ROWS_PER_FRAME, QueryPool
 from node.history.store import History

@@ -13,7 +13,7 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from api.ports import QueryRefused, Requester
+from api.base.ports import QueryRefused, Requester
 from node.history.query_quota import QuerySlots
 
 T = TypeVar("T")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from api.ports import OwnQueryLimit, QueryRefused, Requester
+from api.base.ports import OwnQueryLimit, QueryRefused, Requester
 
 PAUSE_S: Final = 10.0  # wait imposed on a user whose query was cancelled
 OWN, ROUTINE, ADMINISTRATOR = "own", "routine", "administrator"  # query classes

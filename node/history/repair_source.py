@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import trio
 
-from api.ports import QueryRefused
+from api.base.ports import QueryRefused
 from node.history.query_pool import QueryPool
 from node.history.store import History
 from storage.archive import Day, File

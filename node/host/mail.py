@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
-from api.identity.mail import Mailer
+from api.access.identity.mail import Mailer
 from node.host.config.loader import ClusterConfig
 from node.host.security import private_files
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Final
 
-from api.limits.files import connections_allowed
+from api.access.limits.files import connections_allowed
 from node.host.config.loader import ClusterConfig
 
 if sys.platform != "win32":  # it has no such limit

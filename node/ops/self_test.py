@@ -12,24 +12,24 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any, Final
 
-from api.backend import plain_commands
-from api.backend import requests as rq
-from api.backend.fix.streams import Scope, claim_of
-from api.backend.publishing.hub import Hub
-from api.backend.records import records_of
-from api.backend.submissions import AS_ROW, replies
-from api.backend.values import PrivateEvents
-from api.commands.results import ResultBuilder
-from api.commands.trading import CANCELS
-from api.commands.trading import ORDERS as ORDER_COMMANDS
+from api.base.frame_encoding import Update
+from api.base.schemas.encoding import encode
+from api.base.schemas.trading import Units
 from api.fix.framing import Framer
 from api.fix.messages import compose, decimal, parse, timestamp
 from api.fix.plain_orders import PlainOrders
 from api.fix.reports import frame_consecutive, frame_message
-from api.render.fields import order_id
-from api.schemas.encoding import encode
-from api.schemas.trading import Units
-from api.sockets.encoding import Update
+from api.operations.commands.results import ResultBuilder
+from api.operations.commands.trading import CANCELS
+from api.operations.commands.trading import ORDERS as ORDER_COMMANDS
+from api.operations.responses.fields import order_id
+from api.socket_backend import plain_commands
+from api.socket_backend import requests as rq
+from api.socket_backend.fix.streams import Scope, claim_of
+from api.socket_backend.publishing.hub import Hub
+from api.socket_backend.records import records_of
+from api.socket_backend.submissions import AS_ROW, replies
+from api.socket_backend.values import PrivateEvents
 from api.ws import packing
 from api.ws.json_events import to_json_array
 from api.ws.private_events import to_broadcast, to_packed_broadcast

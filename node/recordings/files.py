@@ -17,7 +17,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple
 
-from api.tables import encodings
+from api.operations.tables import encodings
 from node.recordings import contracts, workbooks
 from node.recordings.errors import RecordingError
 

@@ -17,7 +17,7 @@ import pyarrow as pa
 import pyarrow.ipc
 import pyarrow.parquet as pq
 
-from api.tables import encodings
+from api.operations.tables import encodings
 from node.recordings import columns as column_titles
 from node.recordings import naming
 from node.recordings.columns import CTP_TITLES, TEXT_FIELDS, TIME_FIELDS, Columns

@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 import polars as pl
 
-from api.tables.dates import DATE, AmbiguousDate, Dates
+from api.operations.tables.dates import DATE, AmbiguousDate, Dates
 from node.exchange.trading_day.calendar import DAY_SECONDS, HOUR_SECONDS, SECOND_NS, SHANGHAI_SECONDS, day_number
 from node.recordings.errors import RecordingError, quoted
 from node.recordings.model import EVENING_NS

@@ -1,4 +1,4 @@
-"""Entry point of an API worker process (`api.workers`), and the number of workers that a node starts.
+"""Entry point of an API worker process (`api.server.workers`), and the number of workers that a node starts.
 
     python -m node.server.api_worker NODE LEVEL FORMAT LINK_FD HANDOFF_FD
 
@@ -22,8 +22,8 @@ from node.host.native import loader as native_loader
 if __name__ == "__main__":
     native_loader.use()  # before the first import of a compiled module
 
-from api.workers.link import LinkClosed
-from api.workers.worker import Worker
+from api.server.workers.link import LinkClosed
+from api.server.workers.worker import Worker
 from node.host.config.loader import ClusterConfig
 from node.host.native import fallback
 from node.host.runtime import logs, parent_watch

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Final
 
-from api.backend.publishing.hub import Hub
+from api.socket_backend.publishing.hub import Hub
 from consensus.errors import Fatal
 from node.exchange import invariants
 from node.exchange.codec import CodecError

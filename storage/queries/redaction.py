@@ -12,7 +12,7 @@ import polars as pl
 from storage.history import AUDIT
 from storage.schema import Table
 
-# The patterns of `api.identity.redaction`. Neither package may import the other.
+# The patterns of `api.access.identity.redaction`. Neither package may import the other.
 CREDENTIAL: Final = (
     r"(qxk_U[0-9]{8,}_[0-9a-f]{12}_)[A-Za-z0-9_-]{16,32}|(eyJ)[A-Za-z0-9_-]{8,200}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+"
 )

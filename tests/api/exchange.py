@@ -20,17 +20,26 @@ from unittest import mock
 import httpx
 import trio
 
-from api.backend.publishing.hub import Hub
-from api.context import ApiContext, BackupSources, HistorySources, MarketSources, Monitoring, Policy, Process, Security
-from api.http.tls import Handshakes, Pem
-from api.identity.mail import Mailer
-from api.identity.seals import Seals
-from api.identity.tokens import TokenKeys, Tokens
-from api.ports import Unmonitored
-from api.queries.risk_warnings import RiskWarnings
-from api.server import serve_api
-from api.settings import ApiSettings, FundingSettings, MailSettings
-from api.sockets.cork import CORK
+from api.access.identity.mail import Mailer
+from api.access.identity.seals import Seals
+from api.access.identity.tokens import TokenKeys, Tokens
+from api.access.tls import Handshakes, Pem
+from api.base.ports import Unmonitored
+from api.base.settings import ApiSettings, FundingSettings, MailSettings
+from api.context.parts import (
+    ApiContext,
+    BackupSources,
+    HistorySources,
+    MarketSources,
+    Monitoring,
+    Policy,
+    Process,
+    Security,
+)
+from api.operations.queries.risk_warnings import RiskWarnings
+from api.server.app import serve_api
+from api.socket_backend.publishing.hub import Hub
+from api.transport.sockets.cork import CORK
 from consensus.errors import NoQuorum, NotLeader
 from consensus.flow_control.overload import AdmissionController
 from consensus.ports import Member

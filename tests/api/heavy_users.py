@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 import trio
 
-from api import server
+from api.server import app
 from node.exchange.commands import Deposit, OpenAccount, PlaceOrder
 from node.exchange.events import CommandRejected
 from tests.api.exchange import COPPER, Node
@@ -35,7 +35,7 @@ async def rest_orders(node: Node, accounts: list[str], each: int = 1) -> None:
 def stop_rates(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Freeze the rate limit clock of nodes started later. The test moves it through the returned list."""
     now_s = [0.0]
-    monkeypatch.setattr(server, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
+    monkeypatch.setattr(app, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
     return now_s
 
 

@@ -11,7 +11,7 @@ import jsonschema_rs
 import msgspec
 
 from api import rest
-from api.spec.openapi import rest_document
+from api.server.spec.openapi import rest_document
 
 DOCUMENTS = ("/openapi.json", "/asyncapi.json")  # served without the JSON envelope
 _SEGMENT = re.compile(r"<\w+>")

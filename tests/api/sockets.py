@@ -18,8 +18,8 @@ import trio
 from websockets.exceptions import ConnectionClosed
 from websockets.trio.client import ClientConnection, connect
 
-from api.sockets.connection import BaseConnection
-from api.spec.openapi import socket_document
+from api.server.spec.openapi import socket_document
+from api.transport.sockets.connection import BaseConnection
 from api.ws.codec import JSON, MSGPACK, Codec
 from api.ws.messages import DATA, AnySent
 from tests.api.exchange import Node

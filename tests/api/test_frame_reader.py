@@ -9,7 +9,7 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import OPEN
 from websockets.server import ServerProtocol
 
-from api.sockets.encoding import Encoding
+from api.base.frame_encoding import Encoding
 from qaexchange.frame_reader import FrameReader
 
 FRAME_BYTES_MAX = 70_000

@@ -10,7 +10,7 @@ from typing import Any
 
 import trio
 
-from api.settings import Bank
+from api.base.settings import Bank
 from chaos.checkers.base import Checker, Violation
 from chaos.records.evidence import HISTORY, LOG, Evidence, Step
 from chaos.records.history import History, Seen

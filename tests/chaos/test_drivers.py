@@ -12,7 +12,7 @@ from typing import Any, cast
 import pytest
 import trio
 
-from api.http.unavailable import serve_unavailable
+from api.transport.http.unavailable import serve_unavailable
 from chaos.checkers.diff_copies import DiffCopies
 from chaos.records.history import History, Pushed, read
 from chaos.workload import python_client

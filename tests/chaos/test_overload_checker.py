@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 
-from api.backend.requests import SubmitOrder
+from api.socket_backend.requests import SubmitOrder
 from api.ws.codec import JSON
 from chaos.checkers.overload import Overload
 from chaos.records.evidence import Step

@@ -7,7 +7,7 @@ from statistics import median
 
 import pytest
 
-from api.monitoring.health import member_fault, quorum_in_words
+from api.context.monitoring.health import member_fault, quorum_in_words
 from chaos.sim import liveness
 from chaos.sim.clock import virtual_time
 from chaos.sim.world import Settings

@@ -8,7 +8,7 @@ from functools import cache
 import httpx
 import pytest
 
-from api.spec.subjects import SUBJECTS
+from api.server.spec.subjects import SUBJECTS
 from tests.docs.test_tutorials import ROOT, Reader
 from tests.markdown_steps import Step, shell, steps_in
 

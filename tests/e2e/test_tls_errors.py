@@ -14,8 +14,8 @@ import trio
 from botocore.awsrequest import AWSRequest
 from botocore.exceptions import BotoCoreError
 
-from api.identity.mail import Mailer
-from api.settings import MailSettings
+from api.access.identity.mail import Mailer
+from api.base.settings import MailSettings
 from consensus.network.links import _Outgoing
 from consensus.network.tls import LinkSecurity
 from node.backup.s3_client import _Transport

@@ -13,9 +13,9 @@ import pytest
 import trio
 
 from api import rest
-from api.render import objects as render
-from api.schemas import encoding
-from api.spec.openapi import rest_document
+from api.base.schemas import encoding
+from api.operations.responses import objects as render
+from api.server.spec.openapi import rest_document
 from node.exchange.commands import AdvanceClock, RaiseRules, RegisterUser
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import Role

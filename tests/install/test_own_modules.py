@@ -67,7 +67,7 @@ def test_a_strategy_that_uses_a_hidden_neighbour_is_told_its_path(at_import, at_
 
 def test_a_neighbour_that_the_strategy_does_not_use_is_harmless(tmp_path):
     write(tmp_path, *LAYOUTS["modules"])
-    our_modules = "from qaexchange.strategy import Bar; import api.errors"
+    our_modules = "from qaexchange.strategy import Bar; import api.base.errors"
     run(sys.executable, *backtest(tmp_path, our_modules, "pass"), cwd=tmp_path)
 
 

@@ -17,7 +17,7 @@ import httpx
 import pytest
 import trio
 
-from api.identity.tokens import Tokens
+from api.access.identity.tokens import Tokens
 from consensus.errors import NoQuorum, NotLeader
 from node.exchange.codec import encode_command
 from node.exchange.commands import Command, Deposit, OpenAccount, RegisterUser

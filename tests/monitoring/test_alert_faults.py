@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.limits.defaults import METRICS_S
-from api.monitoring.problems import KINDS
-from api.schemas.live import PlayLive
+from api.access.limits.defaults import METRICS_S
+from api.base.schemas.live import PlayLive
+from api.context.monitoring.problems import KINDS
 from consensus.errors import ConsensusError
 from node.cli import main
 from node.exchange.codec import encode_command

@@ -15,8 +15,8 @@ import trio
 import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
-from api.monitoring.prometheus import exposition
-from api.server import services_for
+from api.server.app import services_for
+from api.services.prometheus import exposition
 from node.exchange.types import Role
 from node.ops.monitoring import dashboards, monitoring_files
 from qaexchange.bodies.admin.cluster import ScheduledBackups

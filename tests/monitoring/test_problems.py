@@ -13,16 +13,17 @@ import msgspec
 import pytest
 import trio
 
-from api import cancellation, supervisor
-from api.errors import ApiError
-from api.limits import files
-from api.limits.connections import Connections
-from api.limits.defaults import METRICS_S
-from api.monitoring.health import forwarding_fault
-from api.monitoring.problems import CRITICAL, KINDS, WARNING
-from api.monitoring.server_errors import ServerErrors
-from api.ports import Requester
-from api.queries.history_pages import run_series
+from api.access.limits import files
+from api.access.limits.connections import Connections
+from api.access.limits.defaults import METRICS_S
+from api.base import cancellation
+from api.base.errors import ApiError
+from api.base.ports import Requester
+from api.context import supervisor
+from api.context.monitoring.health import forwarding_fault
+from api.context.monitoring.problems import CRITICAL, KINDS, WARNING
+from api.context.monitoring.server_errors import ServerErrors
+from api.operations.queries.history_pages import run_series
 from node.cli.console.cluster_table import plain_line
 from node.exchange.commands import AdvanceClock, PlaceConditional, PlaySnapshot, SetGenerator, SettleDay
 from node.exchange.types import Comparison, ConditionType, Offset, PriceType
@@ -145,7 +146,7 @@ async def test_server_errors_count_but_health_checks_and_bad_requests_do_not(sta
         await for_five_minutes(failing(RuntimeError("private")), 500)
         async with TrioClient([cluster.config.nodes[0].api_url]) as client:
             texts = {problem["kind"]: problem["text"] for problem in (await client.cluster())["problems"]}
-        assert "an exception in api.http" in texts["server_errors"]
+        assert "an exception in api.server.http_servers" in texts["server_errors"]
         assert "private" not in texts["server_errors"]
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from node.cli.storage.backup_schedule import schedule
 from node.host.config.loader import config_of
 from node.host.config.writer import with_table

@@ -11,7 +11,7 @@ import sys
 import pytest
 import trio
 
-from api.limits import listener
+from api.access.limits import listener
 from consensus.network import system as sockets
 from node import cli
 from node.host.errors import LocalClusterError

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 
 import psutil
 
-from api.settings import PASSWORD_COST_MIN
+from api.base.settings import PASSWORD_COST_MIN
 from node.host.config import default
 from node.host.config.loader import tables_of
 from node.host.config.writer import to_toml

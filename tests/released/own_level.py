@@ -10,7 +10,7 @@ import msgspec
 from node.exchange import commands
 from node.exchange.admin.contests import Status
 from node.exchange.codec import encode_command
-from node.exchange.contracts.change_steps import STEPS_PER_COMMAND
+from node.exchange.contracts.term_changes import STEPS_PER_COMMAND
 from node.exchange.identity.credentials import BEFORE_KEY, LOGINS_MAX
 from node.exchange.levels.rules import NEWEST
 from node.exchange.types import (
@@ -22,8 +22,8 @@ from node.exchange.types import (
     Role,
 )
 from tests.node.exchange.admin import test_trade_bust
-from tests.node.exchange.admin.test_contest_halts import School
 from tests.node.exchange.admin.test_contest_market import PlayedCup
+from tests.node.exchange.admin.test_contest_suspensions import School
 from tests.node.exchange.admin.test_settlement_correction import (
     correct,
     settled,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from api.monitoring.prometheus import FAMILIES
 from api.rest import ROUTES
+from api.services.prometheus import FAMILIES
 from node.cli import root
 
 

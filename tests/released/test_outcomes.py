@@ -19,9 +19,9 @@ from unittest import mock
 import pytest
 import trio
 
-from api.backend.local import LocalBackend
-from api.backend.queries import Arm, OtherSessionCount
-from api.errors import NO_QUORUM, Unauthenticated, Unavailable
+from api.base.errors import NO_QUORUM, Unauthenticated, Unavailable
+from api.socket_backend.local import LocalBackend
+from api.socket_backend.queries import Arm, OtherSessionCount
 from api.ws import pipeline
 from api.ws.document import PATH as PROTOCOL
 from api.ws.messages import ErrorMessage

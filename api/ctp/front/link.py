@@ -10,12 +10,12 @@ from typing import Final
 
 import trio
 
+from api.access.tls import receive_at_once, send_at_once
 from api.ctp.front import frames
 from api.ctp.front.frames import Frame, FrameParser, Greeting, Request
 from api.ctp.interface.abi import RECORD_BYTES_MAX, Abi
 from api.ctp.interface.layout import Row
 from api.ctp.records.errors import Refusal
-from api.http.tls import receive_at_once, send_at_once
 from qaexchange.tls_stream import RECEIVE_BYTES
 
 log = logging.getLogger(__name__)

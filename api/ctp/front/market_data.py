@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 
+from api.access.limits.quote_wait import CONTRACTS_MAX
 from api.ctp.front.frames import Request
 from api.ctp.front.link import Link
 from api.ctp.front.market import Market
 from api.ctp.front.session import Session
 from api.ctp.front.ticks import Ticks
 from api.ctp.records.errors import NOT_LOGGED_IN, UNSUPPORTED, Refusal, refusal_of
-from api.limits.quote_wait import CONTRACTS_MAX
 from qaexchange import ClientError, Instrument
 
 

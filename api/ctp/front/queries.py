@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from itertools import chain
 from typing import Final
 
+from api.access.limits.quote_wait import batches
 from api.ctp.front.conditionals import ConditionalOrders
 from api.ctp.front.flow import PrivateFlow
 from api.ctp.front.frames import Request
@@ -14,7 +15,6 @@ from api.ctp.front.market import read_quotes
 from api.ctp.interface.layout import ENCODING, Row
 from api.ctp.records import market, new_orders, orders, positions
 from api.ctp.records.common import EXCHANGES, compact, is_visible, moment, names
-from api.limits.quote_wait import batches
 from qaexchange import ClientError, NotFound, Position
 from qaexchange.paging import PAGE_SIZE
 

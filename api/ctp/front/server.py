@@ -12,6 +12,7 @@ from typing import Final
 
 import trio
 
+from api.access.identity.client_address import address_key
 from api.ctp.errors import SetupError
 from api.ctp.front import frames
 from api.ctp.front.frames import Greeting, Malformed
@@ -23,7 +24,6 @@ from api.ctp.front.settings import FrontSettings
 from api.ctp.front.ticks import Ticks
 from api.ctp.front.trader import TraderSession
 from api.ctp.interface.abi import abi_of
-from api.identity.client_address import address_key
 from qaexchange import ClientError, SocketSettings, TrioClient
 
 log = logging.getLogger(__name__)

@@ -10,13 +10,13 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
+from api.access.limits.quote_wait import QuoteWait
 from api.ctp.front import frames
 from api.ctp.front.link import Link
 from api.ctp.front.market import Market
 from api.ctp.interface.abi import Abi
 from api.ctp.records import market as records
 from api.ctp.records.market import DEPTH, SNAPSHOT_NS
-from api.limits.quote_wait import QuoteWait
 from qaexchange import BookMirror, ClientError, Feed, Instrument, Level, TickEvent, TradingSocket
 
 SUBSCRIBE_S: Final = 15.0

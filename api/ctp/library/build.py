@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from api import private_cache
+from api.base import private_cache
 from api.ctp.errors import SetupError
 from api.ctp.interface.abi import SIDES, abi_of
 from qaexchange.user_folders import builds_folder

@@ -16,10 +16,10 @@ from typing import Final
 
 import msgspec
 
+from api.access.limits.chunking import render_in_chunks
+from api.base.schemas.encoding import encode
 from api.diff.market_data.series import Series
-from api.limits.chunking import render_in_chunks
-from api.render.objects import money
-from api.schemas.encoding import encode
+from api.operations.responses.objects import money
 from node.exchange.trading_day.calendar import SHANGHAI_SECONDS, day_number, moment
 from node.views.candles import DAY, PERIODS, SECOND_NS, Bar
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from api.base.errors import OVERLOADED, Unavailable
 from api.diff.market_data.series import SeriesFeed
-from api.errors import OVERLOADED, Unavailable
 from node.exchange.limits.quotas import Quota
 
 BARS: Final = Quota(1_000_000, 500_000, 30_000)  # across all series on a node: 300 MB

@@ -7,7 +7,7 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from api.backend.queries import BustVersion, ImportVersion, Listed, RemovalCount, TradingDay
+from api.access.limits import request_cost
 from api.diff import requests as rq
 from api.diff.errors import malformed
 from api.diff.market_data import chart_quota, continuous
@@ -20,15 +20,16 @@ from api.diff.market_data.ticks import KEY as TICKS
 from api.diff.market_data.ticks import NOTHING as NO_TICK
 from api.diff.market_data.ticks import TickFeed
 from api.diff.shared_state import SharedState
-from api.limits import request_cost
-from api.sockets.feed import Feed, FeedKey
-from api.sockets.market import Market as Feeds
+from api.socket_backend.queries import BustVersion, ImportVersion, Listed, RemovalCount, TradingDay
+from api.transport.sockets.feed import Feed, FeedKey
+from api.transport.sockets.market import Market as Feeds
 from node.views.candles import DAY, SECOND_NS
 
 LOADED_MIN: Final = 500  # minimum number of bars that a feed loads, so that later charts can reuse it
 INSTRUMENTS_MAX: Final = 10  # per chart
 ALIGNED_MAX: Final = 2 * HELD_MAX  # bars of each further instrument that a chart searches, back from its end
-BARS_PER_ROW: Final = 5  # sending this many encoded bars counts as one row of request cost (`api.limits.request_cost`)
+# Sending this many encoded bars counts as one row of request cost (`api.access.limits.request_cost`).
+BARS_PER_ROW: Final = 5
 NO_BAR: Final = msgspec.Raw(
     b'{"datetime":0,"open":"-","high":"-","low":"-","close":"-","volume":0,"open_oi":0,"close_oi":0}'
 )  # placeholder for an empty series, because TqSdk would wait forever for the first bar

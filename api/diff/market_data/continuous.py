@@ -7,10 +7,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from api.backend.interface import Backend
-from api.backend.queries import ProductOf
-from api.backend.values import Product
-from api.queries.history_pages import text
+from api.operations.queries.history_pages import text
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import ProductOf
+from api.socket_backend.values import Product
 
 MAIN_PREFIX: Final = "KQ.m@"
 INDEX_PREFIX: Final = "KQ.i@"

@@ -13,9 +13,9 @@ import msgspec
 import trio
 from cachetools import LRUCache
 
+from api.access.limits import request_cost
+from api.base.schemas.encoding import encode
 from api.diff.market_data.symbols import Made, Node, Symbols
-from api.limits import request_cost
-from api.schemas.encoding import encode
 
 if TYPE_CHECKING:
     from graphql import GraphQLSchema

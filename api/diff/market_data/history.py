@@ -5,14 +5,22 @@ from __future__ import annotations
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
-from api.backend.interface import Backend
-from api.backend.queries import BustVersion, DayBegan, DetailsOf, ImportVersion, MarketRows, PrepareChart, TradingDay
+from api.access.limits import request_cost
+from api.access.limits.chunking import render_in_chunks
 from api.diff.market_data import continuous, index
 from api.diff.market_data.bars import HOUR, TRADES, BarWindows, base_of, midnight
 from api.diff.market_data.continuous import Continuous, Source
-from api.limits import request_cost
-from api.limits.chunking import render_in_chunks
-from api.queries.history_pages import rows_of
+from api.operations.queries.history_pages import rows_of
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import (
+    BustVersion,
+    DayBegan,
+    DetailsOf,
+    ImportVersion,
+    MarketRows,
+    PrepareChart,
+    TradingDay,
+)
 from node.exchange.types import MONEY_SCALE
 from node.views.candles import CLOCK_PERIODS, DAY, SECOND_NS, Bar
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.backend.values import Details
+from api.socket_backend.values import Details
 
 Hours = dict[str, list[list[str]]]
 

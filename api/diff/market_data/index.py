@@ -16,10 +16,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from api.backend.interface import Backend
-from api.backend.queries import MarketSnapshotOf
-from api.backend.values import MarketSnapshot
 from api.diff.market_data.continuous import Continuous, main_of_day, one_of
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import MarketSnapshotOf
+from api.socket_backend.values import MarketSnapshot
 from node.exchange.types import MONEY_SCALE
 
 

@@ -8,9 +8,8 @@ from typing import Any
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.queries import DetailsOf
-from api.backend.values import BookUpdate, MarketSnapshot
+from api.access.limits import request_cost
+from api.access.limits.chunking import render_in_chunks
 from api.diff.market_data import index
 from api.diff.market_data.bars import HELD_MAX, TRADES, BarWindows, midnight
 from api.diff.market_data.continuous import Continuous
@@ -20,9 +19,10 @@ from api.diff.market_data.quotes import QuoteFeed
 from api.diff.market_data.series import Series, SeriesFeed
 from api.diff.market_data.ticks import index_tick
 from api.diff.push_scheduler import PushScheduler
-from api.limits import request_cost
-from api.limits.chunking import render_in_chunks
-from api.sockets.feed import Feed, FeedKey
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import DetailsOf
+from api.socket_backend.values import BookUpdate, MarketSnapshot
+from api.transport.sockets.feed import Feed, FeedKey
 from node.exchange.types import MONEY_SCALE
 from node.views.candles import Bar
 

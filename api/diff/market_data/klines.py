@@ -6,16 +6,16 @@ from collections.abc import Sequence
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.queries import DayBegan, DetailsOf, OpenBar, TradingDay
-from api.backend.values import BookUpdate, Contract
+from api.access.limits.chunking import render_in_chunks
 from api.diff.market_data import history as diff_history
 from api.diff.market_data.bars import TRADES, Bars, BarWindows, encode_bar, midnight
 from api.diff.market_data.series import SeriesFeed
 from api.diff.push_scheduler import PushScheduler
-from api.limits.chunking import render_in_chunks
-from api.sockets.feed import FeedKey
-from api.sockets.klines import KlineFeed
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import DayBegan, DetailsOf, OpenBar, TradingDay
+from api.socket_backend.values import BookUpdate, Contract
+from api.transport.sockets.feed import FeedKey
+from api.transport.sockets.klines import KlineFeed
 from node.views.candles import CLOCK_PERIODS, Bar
 
 

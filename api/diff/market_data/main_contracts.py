@@ -11,13 +11,13 @@ from typing import Any, Final, Protocol
 
 import trio
 
-from api.backend.interface import Backend
-from api.backend.queries import AllListed, BustVersion, ImportVersion, MainContracts
-from api.backend.values import MarketSnapshot
 from api.diff.market_data.continuous import MAIN_PREFIX
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.push_scheduler import PushScheduler
-from api.sockets.feed import FeedKey
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import AllListed, BustVersion, ImportVersion, MainContracts
+from api.socket_backend.values import MarketSnapshot
+from api.transport.sockets.feed import FeedKey
 from consensus.loop.ticks import next_tick
 
 PREFIX: Final = MAIN_PREFIX

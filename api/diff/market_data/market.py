@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import trio
 
-from api.backend.queries import Listed, PrepareQuotes
-from api.backend.values import Announced
+from api.access.limits import request_cost
+from api.access.limits.quote_wait import QuoteWait
+from api.base.errors import ApiError
+from api.base.frame_encoding import Broadcast, Update
 from api.diff import requests as rq
 from api.diff.codec import frame
 from api.diff.errors import malformed
@@ -22,12 +24,10 @@ from api.diff.market_data.numbering import Key, Numbering
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.merge_patch import ObjectState
 from api.diff.shared_state import SharedState
-from api.errors import ApiError
-from api.limits import request_cost
-from api.limits.quote_wait import QuoteWait
-from api.sockets.encoding import Broadcast, Update
-from api.sockets.feed import SUBSCRIBED_MAX, Feed, FeedKey
-from api.sockets.market import Market as Feeds
+from api.socket_backend.queries import Listed, PrepareQuotes
+from api.socket_backend.values import Announced
+from api.transport.sockets.feed import SUBSCRIBED_MAX, Feed, FeedKey
+from api.transport.sockets.market import Market as Feeds
 
 QUOTES_MAX: Final = SUBSCRIBED_MAX
 QUOTES_AT_ONCE: Final = 500  # subscribed or sent at a time; the rest follow when other tasks have run

@@ -6,15 +6,15 @@ import re
 import time
 from typing import Any, Final
 
-from api.backend.interface import Backend
-from api.backend.queries import DayBegan, DetailsOf, EndOfDay, MarketSnapshotOf
-from api.backend.values import BookUpdate, Contract, Details, MarketSnapshot
 from api.diff.market_data.hours import SUSPENDED, trading_time
 from api.diff.merge_patch import ObjectState
 from api.diff.push_scheduler import Client, PushScheduler
-from api.render import qifi
-from api.render.objects import Number, average, money, price
-from api.sockets.feed import Feed
+from api.operations.responses import qifi
+from api.operations.responses.objects import Number, average, money, price
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import DayBegan, DetailsOf, EndOfDay, MarketSnapshotOf
+from api.socket_backend.values import BookUpdate, Contract, Details, MarketSnapshot
+from api.transport.sockets.feed import Feed
 from node.exchange.types import InstrumentStatus
 
 DEPTH: Final = 5

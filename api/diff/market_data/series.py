@@ -10,14 +10,14 @@ from bisect import bisect_left, bisect_right
 import msgspec
 import trio
 
-from api.backend.interface import Backend
-from api.backend.queries import Listed
-from api.backend.values import Contract
+from api.access.limits import request_cost
+from api.base.errors import ApiError, Internal
 from api.diff.market_data.continuous import Source
 from api.diff.push_scheduler import Client, PushScheduler
-from api.errors import ApiError, Internal
-from api.limits import request_cost
-from api.sockets.feed import FeedKey, Subscriber
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import Listed
+from api.socket_backend.values import Contract
+from api.transport.sockets.feed import FeedKey, Subscriber
 
 log = logging.getLogger(__name__)
 

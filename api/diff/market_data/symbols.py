@@ -7,16 +7,16 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.backend.interface import Backend
-from api.backend.queries import AllListed, DetailsOf, MainContracts, MarketSnapshotOf
-from api.backend.values import Details, MarketSnapshot
+from api.access.limits.chunking import render_in_chunks
+from api.base.schemas.encoding import encode
 from api.diff.market_data.continuous import INDEX_PREFIX
 from api.diff.market_data.hours import trading_time
 from api.diff.market_data.main_contracts import PREFIX
 from api.diff.market_data.quotes import decimals, delivery, volumes
-from api.limits.chunking import render_in_chunks
-from api.render.objects import money, price
-from api.schemas.encoding import encode
+from api.operations.responses.objects import money, price
+from api.socket_backend.interface import Backend
+from api.socket_backend.queries import AllListed, DetailsOf, MainContracts, MarketSnapshotOf
+from api.socket_backend.values import Details, MarketSnapshot
 from node.exchange.types import MarginRule
 
 SLICE: Final = 100  # instruments described before yielding to the event loop (3 ms)

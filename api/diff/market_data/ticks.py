@@ -9,19 +9,19 @@ from typing import Any, Final
 
 import msgspec
 
-from api.backend.interface import Backend
-from api.backend.values import BookUpdate, Contract
+from api.access.limits import request_cost
+from api.access.limits.chunking import render_in_chunks
+from api.base.schemas.encoding import encode
 from api.diff.market_data.bars import HELD_MAX
 from api.diff.market_data.continuous import rolls_of, rows_of
 from api.diff.market_data.history import Part, read_part
 from api.diff.market_data.quotes import DEPTH, NONE
 from api.diff.market_data.series import Series, SeriesFeed
 from api.diff.push_scheduler import PushScheduler
-from api.limits import request_cost
-from api.limits.chunking import render_in_chunks
-from api.render.objects import average, money, price
-from api.schemas.encoding import encode
-from api.sockets.feed import Feed, FeedKey
+from api.operations.responses.objects import average, money, price
+from api.socket_backend.interface import Backend
+from api.socket_backend.values import BookUpdate, Contract
+from api.transport.sockets.feed import Feed, FeedKey
 from node.exchange.types import MONEY_SCALE
 from node.views.quote_types import Day
 

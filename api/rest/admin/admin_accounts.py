@@ -6,16 +6,16 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from api.commands import admin as admin_commands
-from api.errors import Refused
-from api.identity.permissions import P, any_of
-from api.queries import state as queries_state
-from api.render import admin as admin_views
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Refused
+from api.base.schemas import admin as schemas
+from api.operations.commands import admin as admin_commands
+from api.operations.queries import state as queries_state
+from api.operations.responses import admin as admin_views
+from api.operations.responses import objects as render
 from api.rest.admin.cash import move_cash
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import CloseAccount
 from node.exchange.funds import account_rules

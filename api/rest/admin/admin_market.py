@@ -7,15 +7,15 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from api.identity import actions
-from api.identity.permissions import P, any_of
-from api.queries import history_lists
-from api.queries import state as queries_state
-from api.queries.busts import without_busts
-from api.queries.history_pages import gaps, omission_notes, rows_of, run_select
-from api.render import objects as render
+from api.access.identity import actions
+from api.access.identity.permissions import P, any_of
+from api.base.schemas import trading as trading_schemas
+from api.operations.queries import history_lists
+from api.operations.queries import state as queries_state
+from api.operations.queries.busts import without_busts
+from api.operations.queries.history_pages import gaps, omission_notes, rows_of, run_select
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.execution.orders import Order
 from node.exchange.types import InstrumentStatus, Phase

@@ -6,17 +6,17 @@ import difflib
 from collections.abc import Iterator
 from typing import Any, Final, Literal
 
-from api.errors import RECORD_NOT_FOUND, Malformed, NotServed, Refused
-from api.identity.permissions import P, any_of
-from api.identity.redaction import describe_redacted
-from api.queries import history_lists
-from api.queries import state as queries_state
-from api.queries.history_pages import gaps, match
-from api.render.admin import owner_name
-from api.render.audit import PUBLIC_ACTIONS, is_action, stored_actions
+from api.access.identity.permissions import P, any_of
+from api.access.identity.redaction import describe_redacted
+from api.base.errors import RECORD_NOT_FOUND, Malformed, NotServed, Refused
+from api.base.schemas import trading as trading_schemas
+from api.operations.queries import history_lists
+from api.operations.queries import state as queries_state
+from api.operations.queries.history_pages import gaps, match
+from api.operations.responses.admin import owner_name
+from api.operations.responses.audit import PUBLIC_ACTIONS, is_action, stored_actions
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
 from node.exchange import rejects
 from node.exchange.commands import ADDED, SOURCE_LIMITS
 from node.exchange.identity.users import User

@@ -6,15 +6,15 @@ from collections.abc import Iterable
 from itertools import pairwise
 from typing import Final
 
-from api.commands import admin as admin_commands
-from api.context import ApiContext
-from api.errors import Refused
-from api.identity.permissions import P, any_of
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Refused
+from api.base.schemas import admin as schemas
+from api.context.parts import ApiContext
+from api.operations.commands import admin as admin_commands
+from api.operations.responses import objects as render
 from api.rest.admin.default_day import default_day
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.codes import CONTINUOUS
 from node.exchange.trading_day.calendar import DAY_SECONDS, day_of, local_second

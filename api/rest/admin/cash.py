@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
-from api.commands import cash_before_upgrade, liquidation_warnings
-from api.commands.repeated_adjustments import about_earlier_adjustment
-from api.errors import Malformed
+from api.base.errors import Malformed
+from api.operations.commands import cash_before_upgrade, liquidation_warnings
+from api.operations.commands.repeated_adjustments import about_earlier_adjustment
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result

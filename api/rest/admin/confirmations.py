@@ -12,8 +12,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from api.errors import Malformed
-from api.limits.chunking import chunks, pause_after
+from api.access.limits.chunking import chunks, pause_after
+from api.base.errors import Malformed
 from api.rest.admin.exchange_checks import check_not_busy, exchange_checks
 from api.rest.route import Call
 from node.exchange import rejects

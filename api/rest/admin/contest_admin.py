@@ -7,22 +7,22 @@ from typing import Final
 
 import trio
 
-from api.commands import admin as admin_commands
-from api.commands.trading import check_rules
-from api.errors import Refused
-from api.identity.permissions import P, any_of
-from api.render import contests as views
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Refused
+from api.base.schemas import admin as admin_schemas
+from api.base.schemas import contests as schemas
+from api.base.schemas.trading import BodyReader, ReadQuery
+from api.operations.commands import admin as admin_commands
+from api.operations.commands.trading import check_rules
+from api.operations.responses import contests as views
+from api.operations.tables import roster as roster_table
+from api.operations.tables.problems import problem
 from api.rest.admin.roster_users import keep_user_names
 from api.rest.admin.serial import serial
 from api.rest.identity.auth import register_user
 from api.rest.route import Access, Call, Result, Route, write
 from api.rest.tables import TableSource, source_of
 from api.rest.trading.contests import named
-from api.schemas import admin as admin_schemas
-from api.schemas import contests as schemas
-from api.schemas.trading import BodyReader, ReadQuery
-from api.tables import roster as roster_table
-from api.tables.problems import problem
 from node.exchange import commands, rejects
 from node.exchange.admin import contest_admin
 from node.exchange.admin.contests import Contest, Entrant, Status, public_id

@@ -6,16 +6,16 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from api.commands.trading import check_rules
-from api.errors import Malformed, Refused
-from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
-from api.identity.principal import numbered
-from api.queries import state as queries_state
-from api.render import corrections as views
+from api.access.identity.permissions import ADMINISTER_FUNDS, P, any_of
+from api.access.identity.principal import numbered
+from api.base.errors import Malformed, Refused
+from api.base.schemas import corrections as schemas
+from api.operations.commands.trading import check_rules
+from api.operations.queries import state as queries_state
+from api.operations.responses import corrections as views
 from api.rest.admin import confirmations
 from api.rest.admin.cash import move_cash
 from api.rest.route import Call, Result, Route, write
-from api.schemas import corrections as schemas
 from node.exchange import commands, rejects
 from node.exchange.admin import corrections
 from node.exchange.events import Event

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.context import ApiContext
-from api.errors import Malformed
-from api.render import objects as render
-from api.schemas.trading import day_number
+from api.base.errors import Malformed
+from api.base.schemas.trading import day_number
+from api.context.parts import ApiContext
+from api.operations.responses import objects as render
 from node.exchange.trading_day import calendar
 
 CLOSE_S: Final = 15 * 3_600  # in Shanghai; before it, a price or a settlement may still be meant for the previous day

@@ -6,15 +6,15 @@ from typing import Final, NamedTuple
 
 import trio
 
-from api.identity.names import NewNames
-from api.render import contests as views
+from api.access.identity.names import NewNames
+from api.base.schemas import imports as schemas
+from api.base.schemas.admin import UserFields
+from api.operations.responses import contests as views
 from api.rest.admin import contest_admin
 from api.rest.admin.import_batches import count_done, create_users, prepare_rows, prepare_user, submit_rows
 from api.rest.identity.auth import Registration
 from api.rest.route import Call, Result, Route, write
 from api.rest.trading.contests import named
-from api.schemas import imports as schemas
-from api.schemas.admin import UserFields
 from node.exchange.admin.contests import Contest
 from node.exchange.commands import Command
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from api.errors import Refused
+from api.base.errors import Refused
 from node.exchange import rejects
 from node.exchange.commands import Command
-from node.exchange.contracts import change_steps
+from node.exchange.contracts import term_changes
 from node.exchange.levels.frozen_texts import FROZEN_TEXTS
 from node.exchange.machine import Machine
 from node.exchange.messages import encode
@@ -29,4 +29,4 @@ def check_not_busy(machine: Machine, command: Command) -> None:
     if machine.settlements.running is not None:
         settlement.check_halted(machine, command)
     elif machine.change is not None:
-        change_steps.check_waiting(machine, command)
+        term_changes.check_waiting(machine, command)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final, Literal
 
-from api.backend.fix.streams import FixStreams, Stream
-from api.errors import RECORD_NOT_FOUND, ApiError, Refused
-from api.identity.permissions import P, any_of
-from api.queries.state import paged
+from api.access.identity.permissions import P, any_of
+from api.base.errors import RECORD_NOT_FOUND, ApiError, Refused
+from api.base.schemas.trading import Body, ListQuery, Text
+from api.operations.queries.state import paged
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas.trading import Body, ListQuery, Text
+from api.socket_backend.fix.streams import FixStreams, Stream
 from node.exchange import rejects
 from node.exchange.commands import ControlFixSession
 

@@ -7,12 +7,12 @@ from typing import Any, Final
 
 from msgspec.structs import astuple
 
-from api.errors import Malformed
-from api.identity.permissions import P, any_of
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Malformed
+from api.base.schemas import generator as schemas
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import generator as schemas
 from node.exchange.commands import Command, SetGenerator, SetGeneratorProfile, SetScenario
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.identity.logins import check_known

@@ -5,13 +5,13 @@ from __future__ import annotations
 from itertools import groupby
 from typing import Final
 
-from api.commands.trading import check_rules
-from api.identity.permissions import P, any_of
-from api.queries import state as queries_state
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.schemas import history_import as schemas
+from api.base.schemas.trading import PERIODS, day_number
+from api.operations.commands.trading import check_rules
+from api.operations.queries import state as queries_state
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import history_import as schemas
-from api.schemas.trading import PERIODS, day_number
 from node.exchange.commands import Command, ImportBars, ImportedBar, ImportedTick, ImportTicks, RemoveImport
 from node.exchange.identity.logins import check_known
 from node.exchange.markets import history_import

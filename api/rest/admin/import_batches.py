@@ -13,12 +13,12 @@ from typing import Final
 
 import trio
 
-from api.commands import admin as admin_commands
-from api.errors import ApiError
-from api.identity.names import NewNames
+from api.access.identity.names import NewNames
+from api.base.errors import ApiError
+from api.base.schemas.admin import UserFields
+from api.operations.commands import admin as admin_commands
 from api.rest.identity import auth
 from api.rest.route import Call, Result
-from api.schemas.admin import UserFields
 from node.exchange.commands import Command
 
 Outcome = Result | Exception | None  # None: the row needed no command

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from api.commands import admin as admin_commands
-from api.commands import closed_day, liquidation_warnings, month_defaults, term_warnings
-from api.identity.permissions import P, any_of
-from api.queries import state as queries_state
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.schemas import admin as schemas
+from api.operations.commands import admin as admin_commands
+from api.operations.commands import closed_day, liquidation_warnings, month_defaults, term_warnings
+from api.operations.queries import state as queries_state
+from api.operations.responses import objects as render
 from api.rest.admin import confirmations
 from api.rest.admin.serial import serial
 from api.rest.market import InstrumentsQuery, list_instruments
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
 from node.exchange.commands import Command, DelistInstrument, ModifyInstrument, Terms
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.listing import can_replace, checked_terms, holders

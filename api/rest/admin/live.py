@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from api.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError, Malformed, Refused, disk_full
-from api.identity.permissions import P, any_of
-from api.ports import LivePort
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError, Malformed, Refused, disk_full
+from api.base.ports import LivePort
+from api.base.schemas.live import PlayLive, StopLive
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, write
-from api.schemas.live import PlayLive, StopLive
 from node.exchange import rejects
 from node.exchange.commands import PlaySnapshot
 from node.exchange.identity.logins import check_known

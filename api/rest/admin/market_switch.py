@@ -9,14 +9,14 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
-from api.commands.trading import check_rules
-from api.errors import OUTCOME_UNKNOWN, Unavailable
-from api.identity.permissions import P, any_of
+from api.access.identity.permissions import P, any_of
+from api.base.errors import OUTCOME_UNKNOWN, Unavailable
+from api.base.schemas import market_switch as schemas
+from api.operations.commands.trading import check_rules
 from api.rest.admin.calendar import FORCE, VIEW
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import about_halt, warned
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import market_switch as schemas
 from node.exchange.codes import CLOSED, CONTINUOUS
 from node.exchange.commands import Command, HaltMarket, ResumeMarket, SetMarketOpen, SetSession
 from node.exchange.machine import Machine

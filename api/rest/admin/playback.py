@@ -10,14 +10,14 @@ from typing import Annotated, Final
 import trio
 from msgspec import Meta
 
-from api.commands.term_warnings import first_few
-from api.context import ApiContext
-from api.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError, Refused, disk_full
-from api.identity.permissions import Allow, P, any_of
-from api.ports import PlayerPort, RecordingRefused
-from api.render import objects as render
+from api.access.identity.permissions import Allow, P, any_of
+from api.base.errors import BAD_REQUEST, SERVICE_UNAVAILABLE, ApiError, Refused, disk_full
+from api.base.ports import PlayerPort, RecordingRefused
+from api.base.schemas.trading import Body, BodyReader, ReadQuery, Text
+from api.context.parts import ApiContext
+from api.operations.commands.term_warnings import first_few
+from api.operations.responses import objects as render
 from api.rest.route import Access, Call, Result, Route, read, write
-from api.schemas.trading import Body, BodyReader, ReadQuery, Text
 from node.exchange import rejects
 from node.exchange.admin.contests import Contest, Status, public_id
 from node.exchange.commands import Command, SetPace, StopPlayback

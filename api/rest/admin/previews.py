@@ -1,6 +1,6 @@
 """Routes that preview a settlement, or a change of margins, limits or risk thresholds. They change nothing.
 
-Accounts are visited in batches (`api.queries.all_accounts`), so a large exchange keeps trading meanwhile.
+Accounts are visited in batches (`api.operations.queries.all_accounts`), so a large exchange keeps trading meanwhile.
 """
 
 from __future__ import annotations
@@ -8,20 +8,20 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from api.commands import admin as admin_commands
-from api.commands import trading as trading_commands
-from api.identity.permissions import P, any_of
-from api.queries import state as queries_state
-from api.queries import term_changes
-from api.queries.ranking import Ranking
-from api.render import admin as admin_views
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.schemas import previews as schemas
+from api.base.schemas.trading import BodyReader, ReadQuery
+from api.operations.commands import admin as admin_commands
+from api.operations.commands import trading as trading_commands
+from api.operations.queries import state as queries_state
+from api.operations.queries import term_changes
+from api.operations.queries.ranking import Ranking
+from api.operations.responses import admin as admin_views
+from api.operations.responses import objects as render
 from api.rest.admin import confirmations
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import about_change, warned
 from api.rest.route import Access, Call, Result, Route
-from api.schemas import previews as schemas
-from api.schemas.trading import BodyReader, ReadQuery
 from node.exchange import rejects
 from node.exchange.admin import consequences
 from node.exchange.commands import ModifyInstrument, SetRiskParameters, SetSettlementPrices

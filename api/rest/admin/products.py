@@ -7,22 +7,22 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from api.commands import admin as admin_commands
-from api.commands import closed_day, liquidation_warnings, product_warnings, term_warnings
-from api.commands import products as product_commands
-from api.errors import OUTCOME_UNKNOWN, ApiError, Refused, Unavailable
-from api.queries import products as product_queries
-from api.queries import state as queries_state
-from api.queries import term_changes
-from api.render import admin as admin_views
-from api.render import objects as render
+from api.base.errors import OUTCOME_UNKNOWN, ApiError, Refused, Unavailable
+from api.base.schemas import products as schemas
+from api.base.schemas.trading import BodyReader, ReadQuery
+from api.operations.commands import admin as admin_commands
+from api.operations.commands import closed_day, liquidation_warnings, product_warnings, term_warnings
+from api.operations.commands import products as product_commands
+from api.operations.queries import products as product_queries
+from api.operations.queries import state as queries_state
+from api.operations.queries import term_changes
+from api.operations.responses import admin as admin_views
+from api.operations.responses import objects as render
 from api.rest.admin import confirmations, previews
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import MODIFY, SUSPEND, VIEW, about_halt, warned
 from api.rest.admin.serial import serial
 from api.rest.route import Access, Call, Result, Route, read, write
-from api.schemas import products as schemas
-from api.schemas.trading import BodyReader, ReadQuery
 from consensus.errors import ConsensusError
 from node.exchange.admin import consequences
 from node.exchange.commands import ModifyProduct, RecordAccess, SetCalendar

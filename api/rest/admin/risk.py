@@ -7,19 +7,19 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.commands import admin as admin_commands
-from api.commands import liquidation_warnings
-from api.errors import Refused
-from api.identity import actions
-from api.identity.permissions import ADMINISTER_FUNDS, P, any_of
-from api.queries.state import account_id, paged
-from api.render import admin as admin_views
+from api.access.identity import actions
+from api.access.identity.permissions import ADMINISTER_FUNDS, P, any_of
+from api.base.errors import Refused
+from api.base.schemas import admin as schemas
+from api.base.schemas.trading import ListQuery
+from api.operations.commands import admin as admin_commands
+from api.operations.commands import liquidation_warnings
+from api.operations.queries.state import account_id, paged
+from api.operations.responses import admin as admin_views
 from api.rest.admin import confirmations
 from api.rest.admin.instruments import warned
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
-from api.schemas.trading import ListQuery
 from node.exchange import rejects
 from node.exchange.admin.contests import public_id
 from node.exchange.commands import SetRiskParameters

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 import trio
 
+from api.operations.tables.problems import problem
 from api.rest.route import Call
-from api.tables.problems import problem
 from node.exchange.admin.contests import Contest, Entrant
 from node.exchange.identity.users import User
 from node.exchange.types import UserStatus

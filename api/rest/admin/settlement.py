@@ -8,16 +8,16 @@ from typing import Any, Final
 
 import trio
 
-from api.commands import trading as trading_commands
-from api.errors import RECORD_NOT_FOUND, NotServed
-from api.identity.permissions import P, any_of
-from api.queries.state import contract, paged
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.base.errors import RECORD_NOT_FOUND, NotServed
+from api.base.schemas import trading as trading_schemas
+from api.operations.commands import trading as trading_commands
+from api.operations.queries.state import contract, paged
+from api.operations.responses import objects as render
 from api.rest.admin import confirmations
 from api.rest.admin.default_day import day_to_price
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import trading as trading_schemas
 from node.exchange.commands import RemoveSettlementPrice
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.identity.logins import check_known

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.commands import account_warnings, settlement_warnings
-from api.commands.trading import set_settlement_prices
-from api.errors import Malformed
-from api.identity.permissions import ADMINISTER_FUNDS, Allow, P
-from api.identity.principal import numbered
-from api.limits.chunking import chunks, pause_after
-from api.queries import busts
-from api.queries import state as queries_state
-from api.render import trade_corrections as render
+from api.access.identity.permissions import ADMINISTER_FUNDS, Allow, P
+from api.access.identity.principal import numbered
+from api.access.limits.chunking import chunks, pause_after
+from api.base.errors import Malformed
+from api.base.schemas import trade_corrections as schemas
+from api.operations.commands import account_warnings, settlement_warnings
+from api.operations.commands.trading import set_settlement_prices
+from api.operations.queries import busts
+from api.operations.queries import state as queries_state
+from api.operations.responses import trade_corrections as render
 from api.rest.admin import confirmations
 from api.rest.admin.default_day import day_to_correct
 from api.rest.admin.exchange_checks import check_not_busy, exchange_checks
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result, Route, write
-from api.schemas import trade_corrections as schemas
 from node.exchange import rejects
 from node.exchange.admin import corrections, settlement_correction, trade_bust
 from node.exchange.commands import BustTrade, CorrectSettlement, SetSettlementPrices

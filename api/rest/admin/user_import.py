@@ -8,23 +8,23 @@ from typing import Final
 
 import trio
 
-from api.commands import admin as admin_commands
-from api.commands import liquidation_warnings
-from api.commands import trading as trading_commands
-from api.errors import Refused
-from api.identity.names import NewNames
-from api.identity.normalization import canonical_name
-from api.identity.permissions import P, any_of
-from api.render import admin as admin_views
-from api.render.objects import money
+from api.access.identity.names import NewNames
+from api.access.identity.normalization import canonical_name
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Refused
+from api.base.schemas import imports as schemas
+from api.base.schemas.admin import MoveFundsFor
+from api.base.schemas.trading import BodyReader, OpenAccount, ReadQuery
+from api.operations.commands import admin as admin_commands
+from api.operations.commands import liquidation_warnings
+from api.operations.commands import trading as trading_commands
+from api.operations.responses import admin as admin_views
+from api.operations.responses.objects import money
 from api.rest.admin.import_batches import count_done, create_users, prepare_rows, prepare_user, submit_rows
 from api.rest.admin.serial import serial
 from api.rest.identity.recent_login import grants_staff_role, require_recent_login
 from api.rest.route import Access, Call, Result, Route, write
 from api.rest.trading.account import inheritance_warning
-from api.schemas import imports as schemas
-from api.schemas.admin import MoveFundsFor
-from api.schemas.trading import BodyReader, OpenAccount, ReadQuery
 from node.exchange import rejects
 from node.exchange.commands import Command, Deposit
 from node.exchange.funds.cash_flows import newest_first

@@ -8,20 +8,21 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from api.commands import trading as trading_commands
-from api.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
-from api.identity import email_addresses, node_tokens, registration_quota
-from api.identity.client_address import address_key
-from api.identity.common_passwords import refuse_common
-from api.identity.hash_queue import Priority, Requester, authenticated_requester
-from api.identity.logins import check_password, log_in
-from api.identity.permissions import PUBLIC, SELF_SERVICE
-from api.identity.principal import Principal
-from api.identity.tokens import Grant
-from api.render import objects as render
+from api.access.identity import email_addresses, node_tokens
+from api.access.identity.client_address import address_key
+from api.access.identity.common_passwords import refuse_common
+from api.access.identity.hash_queue import Priority, Requester, authenticated_requester
+from api.access.identity.permissions import PUBLIC, SELF_SERVICE
+from api.access.identity.principal import Principal
+from api.access.identity.tokens import Grant
+from api.base.errors import LOGIN_FAILED, Forbidden, Refused, Unauthenticated
+from api.base.schemas import admin as admin_schemas
+from api.base.schemas import trading as trading_schemas
+from api.operations.commands import trading as trading_commands
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as admin_schemas
-from api.schemas import trading as trading_schemas
+from api.services import registration_quota
+from api.services.logins import check_password, log_in
 from node.exchange import rejects
 from node.exchange.commands import (
     ChangePassword,

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.commands import admin as admin_commands
-from api.errors import Forbidden, Malformed, Refused
-from api.identity import api_keys, email_addresses
-from api.identity.permissions import P, any_of
+from api.access.identity import api_keys, email_addresses
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Forbidden, Malformed, Refused
+from api.base.schemas import admin as schemas
+from api.operations.commands import admin as admin_commands
 from api.rest.identity import key_terms
 from api.rest.route import Call, Result, Route, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import CreateUser, IssueKey, StopUser
 from node.exchange.identity.customers import TRADER

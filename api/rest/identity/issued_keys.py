@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from api.errors import Refused
-from api.identity.permissions import P, any_of
+from api.access.identity.permissions import P, any_of
+from api.base.errors import Refused
+from api.base.schemas import admin as schemas
 from api.rest.identity.recent_login import require_recent_login
 from api.rest.route import Call, Result, Route, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import EndIssuedKeys, TakeOverKeys
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from api.errors import Malformed, Refused
-from api.identity.client_address import is_network
-from api.identity.permissions import SCOPE_NAMES
+from api.access.identity.client_address import is_network
+from api.access.identity.permissions import SCOPE_NAMES
+from api.base.errors import Malformed, Refused
 from api.rest.route import Call
 from node.exchange import rejects
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.audit.origin import split_origin
-from api.commands.trading import check_rules
-from api.errors import ApiError, Refused
-from api.identity import api_keys, password_reset
-from api.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE, P, any_of, role_names
+from api.access.audit.origin import split_origin
+from api.access.identity import api_keys
+from api.access.identity.permissions import EVERYBODY, SCOPE_NAMES, SELF_SERVICE, P, any_of, role_names
+from api.base.errors import ApiError, Refused
+from api.base.schemas import admin as schemas
+from api.operations.commands.trading import check_rules
 from api.rest.identity import key_terms
 from api.rest.identity.recent_login import needs_password, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
+from api.services import password_reset
 from node.exchange import rejects
 from node.exchange.commands import CreateKey, EndKey, EndKeyAndIssued, EndLogin
 from node.exchange.identity.customers import check_customer

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.errors import Malformed, Refused
-from api.identity import email_addresses, password_reset
-from api.identity.common_passwords import refuse_common
-from api.identity.hash_queue import authenticated_requester
-from api.identity.permissions import PUBLIC, SELF_SERVICE
+from api.access.identity import email_addresses
+from api.access.identity.common_passwords import refuse_common
+from api.access.identity.hash_queue import authenticated_requester
+from api.access.identity.permissions import PUBLIC, SELF_SERVICE
+from api.base.errors import Malformed, Refused
+from api.base.schemas import admin as schemas
 from api.rest.identity.recent_login import reauthenticate
 from api.rest.route import Call, Result, Route, write
-from api.schemas import admin as schemas
+from api.services import password_reset
 from node.exchange import rejects
 from node.exchange.commands import ChangeEmail, ChangePassword, RecordAccess, ResetPassword, SetProfile
 from qaexchange.bodies.logins import MailSent

@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from api.commands.admin import role_mask
-from api.errors import PERMISSION_DENIED, ApiError, Unauthenticated
-from api.identity.logins import check_password
+from api.base.errors import PERMISSION_DENIED, ApiError, Unauthenticated
+from api.base.schemas.admin import RoleName
+from api.operations.commands.admin import role_mask
 from api.rest.route import Call
-from api.schemas.admin import RoleName
+from api.services.logins import check_password
 from node.exchange.identity.users import User
 from node.exchange.types import Role
 

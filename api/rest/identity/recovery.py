@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.errors import Refused
-from api.identity.common_passwords import refuse_common
-from api.identity.hash_queue import authenticated_requester
-from api.identity.permissions import Allow, P, permissions_of
-from api.identity.tokens import NO_GRANT
-from api.render import objects as render
+from api.access.identity.common_passwords import refuse_common
+from api.access.identity.hash_queue import authenticated_requester
+from api.access.identity.permissions import Allow, P, permissions_of
+from api.access.identity.tokens import NO_GRANT
+from api.base.errors import Refused
+from api.base.schemas import admin as admin_schemas
+from api.operations.responses import objects as render
 from api.rest.identity.auth import token_of
 from api.rest.identity.logins import sessions_of
 from api.rest.route import Call, Result, Route, write
-from api.schemas import admin as admin_schemas
 from node.exchange import rejects
 from node.exchange.commands import Command, EndFactor, EndKey, LiftDelays, RecordAccess, RecordLogin, SetPassword
 from node.exchange.identity.users import User

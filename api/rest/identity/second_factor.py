@@ -6,13 +6,13 @@ from typing import Final
 
 import segno
 
-from api.errors import Forbidden, Refused
-from api.identity import second_factor
-from api.identity.permissions import SELF_SERVICE, P, any_of
+from api.access.identity.permissions import SELF_SERVICE, P, any_of
+from api.base.errors import Forbidden, Refused
+from api.base.schemas import admin as schemas
 from api.rest.identity.auth import second_factor_status, token_of
 from api.rest.identity.recent_login import STAFF, reauthenticate, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
+from api.services import second_factor
 from node.exchange import rejects
 from node.exchange.commands import EndFactor, SetFactor
 from qaexchange.bodies.logins import NewFactor, RecoveryCodes, SecondFactor

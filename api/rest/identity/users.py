@@ -5,17 +5,17 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from api.commands import admin as admin_commands
-from api.errors import Forbidden, Refused
-from api.identity.common_passwords import refuse_common
-from api.identity.hash_queue import authenticated_requester
-from api.identity.permissions import P, any_of, permissions_of_key
-from api.render import admin as admin_views
+from api.access.identity.common_passwords import refuse_common
+from api.access.identity.hash_queue import authenticated_requester
+from api.access.identity.permissions import P, any_of, permissions_of_key
+from api.base.errors import Forbidden, Refused
+from api.base.schemas import admin as schemas
+from api.operations.commands import admin as admin_commands
+from api.operations.responses import admin as admin_views
 from api.rest.identity import customers
 from api.rest.identity.auth import register_user
 from api.rest.identity.recent_login import STAFF, grants_staff_role, require_recent_login
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import admin as schemas
 from node.exchange import rejects
 from node.exchange.commands import ChangePassword, ChangePasswordEndKeys, Command, LiftDelays, SetPassword
 from node.exchange.identity.users import User

@@ -7,21 +7,21 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from api.commands import trading as trading_commands
-from api.errors import RECORD_NOT_FOUND, ApiError, NotServed
-from api.identity import actions
-from api.identity.permissions import P, any_of
-from api.limits import request_cost
-from api.queries import evicted_orders, evicted_trades, flow_values, history_lists, statement_details
-from api.queries import state as queries_state
-from api.queries.history_pages import gap_header, gaps
-from api.render import objects as render
-from api.render import qifi, statement_tables, statement_text
+from api.access.identity import actions
+from api.access.identity.permissions import P, any_of
+from api.access.limits import request_cost
+from api.base.errors import RECORD_NOT_FOUND, ApiError, NotServed
+from api.base.schemas import trading as trading_schemas
+from api.base.schemas.trading import day_number
+from api.operations.commands import trading as trading_commands
+from api.operations.queries import evicted_orders, evicted_trades, flow_values, history_lists, statement_details
+from api.operations.queries import state as queries_state
+from api.operations.queries.history_pages import gap_header, gaps
+from api.operations.responses import objects as render
+from api.operations.responses import qifi, statement_tables, statement_text
 from api.rest.admin.cash import move_cash
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import trading as trading_schemas
-from api.schemas.trading import day_number
 from node.exchange import queries
 from node.exchange.commands import OpenAccount
 from node.exchange.events import AccountSettled

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.commands import brackets as bracket_commands
-from api.identity import actions
+from api.access.identity import actions
+from api.base.schemas import brackets as bracket_schemas
+from api.operations.commands import brackets as bracket_commands
 from api.rest.route import Call, Result, Route, write
-from api.schemas import brackets as bracket_schemas
 
 
 async def submit(call: Call) -> Result:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any, Final
 
-from api.commands import trading as trading_commands
-from api.identity import actions
-from api.identity.permissions import P
-from api.limits import request_cost
-from api.limits.chunking import render_in_chunks
-from api.queries import conditionals
+from api.access.identity import actions
+from api.access.identity.permissions import P
+from api.access.limits import request_cost
+from api.access.limits.chunking import render_in_chunks
+from api.base.schemas import trading as trading_schemas
+from api.operations.commands import trading as trading_commands
+from api.operations.queries import conditionals
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import trading as trading_schemas
 from node.exchange.types import ConditionalState
 
 USE: Final = actions.USE_CONDITIONALS

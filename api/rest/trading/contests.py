@@ -8,15 +8,15 @@ from typing import Final
 
 import msgspec
 
-from api.errors import RECORD_NOT_FOUND, Malformed, NotServed, Refused
-from api.identity.permissions import P, any_of
-from api.limits import request_cost
-from api.queries.shared_standings import Ranking
-from api.render import contests as views
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.access.limits import request_cost
+from api.base.errors import RECORD_NOT_FOUND, Malformed, NotServed, Refused
+from api.base.schemas import contests as schemas
+from api.base.schemas.trading import day_number
+from api.context.shared_standings import Ranking
+from api.operations.responses import contests as views
+from api.operations.responses import objects as render
 from api.rest.route import Access, Call, Result, Route, read
-from api.schemas import contests as schemas
-from api.schemas.trading import day_number
 from node.exchange import rejects
 from node.exchange.admin.contests import Contest, Standing, public_id
 from node.exchange.machine import Machine

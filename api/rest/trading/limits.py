@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.identity.permissions import Permission, any_of
-from api.limits import request_cost
+from api.access.identity.permissions import Permission, any_of
+from api.access.limits import request_cost
 from api.rest.route import Call, Result, Route, read
-from api.spec import limits as spec_limits
+from api.server.spec import limits as spec_limits
 
 
 async def limits(call: Call) -> Result:

@@ -5,21 +5,21 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from api.commands import trading as trading_commands
-from api.errors import ApiError, Malformed, Refused
-from api.identity import actions
-from api.identity.permissions import P, any_of
-from api.identity.principal import order_number
-from api.limits import request_cost
-from api.queries import conditionals, evicted_orders, history_lists
-from api.queries import state as queries_state
-from api.queries.history_pages import gaps
-from api.queries.whole_lists import HistoryReader
-from api.render import objects as render
+from api.access.identity import actions
+from api.access.identity.permissions import P, any_of
+from api.access.identity.principal import order_number
+from api.access.limits import request_cost
+from api.base.errors import ApiError, Malformed, Refused
+from api.base.schemas import trading as trading_schemas
+from api.operations.commands import trading as trading_commands
+from api.operations.queries import conditionals, evicted_orders, history_lists
+from api.operations.queries import state as queries_state
+from api.operations.queries.history_pages import gaps
+from api.operations.queries.whole_lists import HistoryReader
+from api.operations.responses import objects as render
 from api.rest import idempotency_header
 from api.rest.key_outcomes import KeySearch
 from api.rest.route import Call, Result, Route, read, write
-from api.schemas import trading as trading_schemas
 from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.funds.ledger import Account

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final
 
-from api.identity import actions
-from api.identity.permissions import P
-from api.queries import state as queries_state
-from api.render import fields
-from api.render import objects as render
+from api.access.identity import actions
+from api.access.identity.permissions import P
+from api.operations.queries import state as queries_state
+from api.operations.responses import fields
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.funds.ledger import Account

@@ -11,19 +11,19 @@ from typing import Annotated, Any, Final, Literal
 
 from msgspec import Meta
 
-from api.context import ApiContext
-from api.identity.permissions import P, any_of
-from api.limits.chunking import chunks
-from api.ports import SettledScope
-from api.queries import flow_values, settled_returns
-from api.queries.all_accounts import BATCH_SIZE
-from api.queries.busts import without_busts
-from api.queries.history_pages import Row, by_account, gaps, select
-from api.queries.settled_returns import CORRECTED
-from api.render import objects as render
+from api.access.identity.permissions import P, any_of
+from api.access.limits.chunking import chunks
+from api.base.ports import SettledScope
+from api.base.schemas.trading import Day, day_number
+from api.context.parts import ApiContext
+from api.operations.queries import flow_values, settled_returns
+from api.operations.queries.all_accounts import BATCH_SIZE
+from api.operations.queries.busts import without_busts
+from api.operations.queries.history_pages import Row, by_account, gaps, select
+from api.operations.queries.settled_returns import CORRECTED
+from api.operations.responses import objects as render
 from api.rest.route import Call, Result, Route, read
 from api.rest.trading.statistics import TimesQuery, within
-from api.schemas.trading import Day, day_number
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.returns import ONE, Revaluations, of_open_day
 

@@ -14,21 +14,21 @@ from decimal import ROUND_HALF_EVEN, Decimal
 from functools import partial
 from typing import Any, Final, Literal
 
-from api.identity import actions
-from api.identity.permissions import P, any_of
-from api.limits import request_cost
-from api.limits.chunking import render_in_chunks
-from api.ports import Scope
-from api.queries import order_fees
-from api.queries import state as queries_state
-from api.queries.busts import without_busts
-from api.queries.history_pages import Row, gaps, omission_notes, plain, select, text
-from api.render import admin as admin_views
-from api.render import objects as render
+from api.access.identity import actions
+from api.access.identity.permissions import P, any_of
+from api.access.limits import request_cost
+from api.access.limits.chunking import render_in_chunks
+from api.base.ports import Scope
+from api.base.schemas import trading as trading_schemas
+from api.base.schemas.trading import INT64_MAX, Nanoseconds, ReadQuery
+from api.operations.queries import order_fees
+from api.operations.queries import state as queries_state
+from api.operations.queries.busts import without_busts
+from api.operations.queries.history_pages import Row, gaps, omission_notes, plain, select, text
+from api.operations.responses import admin as admin_views
+from api.operations.responses import objects as render
 from api.rest.data import scope_of
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
-from api.schemas.trading import INT64_MAX, Nanoseconds, ReadQuery
 from node.exchange import queries
 from node.exchange.funds.positions import Position
 

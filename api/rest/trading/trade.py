@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from api.identity import actions
-from api.identity.permissions import P
-from api.queries import history_lists
-from api.queries.evicted_trades import TradeList
-from api.queries.history_pages import gaps
-from api.queries.whole_lists import HistoryReader
+from api.access.identity import actions
+from api.access.identity.permissions import P
+from api.base.schemas import trading as trading_schemas
+from api.operations.queries import history_lists
+from api.operations.queries.evicted_trades import TradeList
+from api.operations.queries.history_pages import gaps
+from api.operations.queries.whole_lists import HistoryReader
 from api.rest.route import Call, Result, Route, read
-from api.schemas import trading as trading_schemas
 from node.exchange.funds.ledger import Account
 
 VIEW: Final = actions.VIEW_TRADES

@@ -9,8 +9,8 @@ from typing import Annotated, Any, Literal
 import msgspec
 import typer
 
-from api.tables.roster import BYTES_MAX
-from api.tables.writer import write_csv
+from api.operations.tables.roster import BYTES_MAX
+from api.operations.tables.writer import write_csv
 from node.cli.admin.import_requests import send_rows
 from node.cli.admin.user_import import write_passwords
 from node.cli.cluster import RequestFailed

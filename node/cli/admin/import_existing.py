@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from api.identity.names import NewNames
+from api.access.identity.names import NewNames
 from node.cli.admin.import_requests import user_request_id
 from node.cli.admin.import_rows import CellError, ImportUser, raise_errors
 from qaexchange import SyncClient

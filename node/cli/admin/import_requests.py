@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from typing import Final
 
-from api.identity.normalization import canonical_name
+from api.access.identity.normalization import canonical_name
 from node.cli.credentials import state_dir
 from node.host.errors import SecretsError
 from node.host.runtime import entropy

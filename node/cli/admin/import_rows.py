@@ -13,12 +13,12 @@ from typing import Final, cast, get_args
 
 import msgspec
 
-from api.identity import email_addresses
-from api.identity.normalization import canonical_name, normalize_name
-from api.tables.numbers import NumberColumn
-from api.tables.problems import Unreadable, shortened
-from api.tables.reader import Column, Row, Table
-from api.tables.text import check_name
+from api.access.identity import email_addresses
+from api.access.identity.normalization import canonical_name, normalize_name
+from api.operations.tables.numbers import NumberColumn
+from api.operations.tables.problems import Unreadable, shortened
+from api.operations.tables.reader import Column, Row, Table
+from api.operations.tables.text import check_name
 from node.cli.spreadsheet import TableError, read_file
 from node.exchange.texts import PHONE_DIGITS_MAX, PHONE_DIGITS_MIN, is_email, is_label, is_phone
 from node.exchange.types import ACCOUNTS_PER_USER_MAX, MONEY_SCALE, TEXT_MAX, TRANSFER_UNITS_MAX

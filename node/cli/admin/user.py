@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal, cast, get_args
 
 import typer
 
-from api.identity.normalization import canonical_name
+from api.access.identity.normalization import canonical_name
 from node.cli.admin import user_import
 from node.cli.cluster import RequestFailed
 from node.cli.credentials import ask_password

@@ -8,7 +8,7 @@ from typing import Final
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from api.monitoring.problems import describe
+from api.context.monitoring.problems import describe
 from node.host.status.cluster_status import (
     NodeView,
     Overview,

@@ -10,7 +10,7 @@ from typing import Annotated, Final, NoReturn
 
 import typer
 
-from api.schemas.live import SILENCE_S, SILENCE_S_MAX
+from api.base.schemas.live import SILENCE_S, SILENCE_S_MAX
 from node.cli import credentials
 from node.cli.options import AsOption, ConfigOption
 from node.cli.subcommands import group

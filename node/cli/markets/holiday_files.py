@@ -1,4 +1,4 @@
-"""Reader for holiday files: a table (`api.tables.holidays`) or TOML."""
+"""Reader for holiday files: a table (`api.operations.tables.holidays`) or TOML."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from datetime import date
 from pathlib import Path
 from typing import Any, Final
 
-from api.tables.dates import DATE, Dates, not_a_date
-from api.tables.holidays import BYTES_MAX, read_holidays
-from api.tables.problems import Unreadable
+from api.operations.tables.dates import DATE, Dates, not_a_date
+from api.operations.tables.holidays import BYTES_MAX, read_holidays
+from api.operations.tables.problems import Unreadable
 from node.host.runtime.text_files import text_of
 from node.host.terminal.screen import say
 

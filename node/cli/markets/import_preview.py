@@ -8,8 +8,8 @@ from typing import Any, Final
 import msgspec
 lazy from rich.console import RenderableType
 
-from api.render import objects as render
-from api.schemas.trading import PERIODS, day_number
+from api.base.schemas.trading import PERIODS, day_number
+from api.operations.responses import objects as render
 from node.cli.output import table
 from node.recordings.model import Day
 from qaexchange import SyncClient

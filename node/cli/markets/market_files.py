@@ -15,7 +15,7 @@ import typer
 lazy from rich.console import Console
 lazy from rich.progress import Progress as ProgressBar
 
-from api.schemas.encoding import encode
+from api.base.schemas.encoding import encode
 from node.cli.markets.read_options import with_read_options
 from node.cli.subcommands import group
 from node.exchange.types import MONEY_SCALE

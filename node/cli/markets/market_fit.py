@@ -11,7 +11,7 @@ from typing import Annotated, Final
 import msgspec
 import typer
 
-from api.schemas.encoding import encode
+from api.base.schemas.encoding import encode
 from node.cli.credentials import connected
 from node.cli.markets.market_files import Files, read_files
 from node.cli.markets.read_options import with_read_options

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 import msgspec
 import typer
 
-from api.schemas.trading import PERIODS, day_number
+from api.base.schemas.trading import PERIODS, day_number
 from node.cli.admin.correct import Yes, confirmed
 from node.cli.cluster import RequestFailed
 from node.cli.markets import import_preview

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Literal
 
 import typer
 
-from api.schemas.trading import day_number
+from api.base.schemas.trading import day_number
 from node.cli.durations import duration_seconds
 from node.cli.numbers import decimal
 from node.exchange.trading_day.calendar import is_day

@@ -11,8 +11,8 @@ import msgspec
 import trio
 import typer
 
-from api.monitoring.history_copies import describe_gaps
-from api.ports import MemberHistory
+from api.base.ports import MemberHistory
+from api.context.monitoring.history_copies import describe_gaps
 from consensus.ports import Member
 from node.cli import cluster
 from node.cli.credentials import connected

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import typer
 
-from api.identity import node_tokens
-from api.identity.node_keys import NodeKeys
-from api.identity.tokens import TokenKeys
+from api.access.identity import node_tokens
+from api.access.identity.node_keys import NodeKeys
+from api.access.identity.tokens import TokenKeys
 from node.cli import cluster, credentials
 from node.cli.admin.user import suspended_keys_advice
 from node.cli.cluster import RequestFailed

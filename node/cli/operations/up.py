@@ -21,8 +21,8 @@ import typer
 from rich.console import Console
 from rich.live import Live
 
-from api import built_pages
-from api.settings import SecondFactor
+from api.base import built_pages
+from api.base.settings import SecondFactor
 from node.cli.console.cluster_table import live_panel, notes, plain_line
 from node.cli.console.elections_line import RecentElections
 from node.cli.console.playback_line import PlaybackWatcher

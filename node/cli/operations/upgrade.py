@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 import typer
 
-from api.schemas import encoding
+from api.base.schemas import encoding
 from node.backup.rehearsal import Rehearsal
 from node.backup.rehearsal import rehearse as replayed
 from node.backup.sources import open_source

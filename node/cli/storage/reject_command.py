@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from api.identity.redaction import describe_redacted
+from api.access.identity.redaction import describe_redacted
 from consensus.log.journal import Journal
 from consensus.log.recovery import LOG_DIRECTORY
 from consensus.log.rewrite import rewrite_log

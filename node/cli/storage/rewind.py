@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
-from api.render import objects as render
-from api.schemas import encoding
+from api.base.schemas import encoding
+from api.operations.responses import objects as render
 from node.backup.archive import BackupError
 from node.backup.rebuild import Rebuilt, rebuild
 from node.backup.sources import open_source

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.admin import contest_halts, contest_progress, contest_results
+from node.exchange.admin import contest_progress, contest_results, contest_suspensions
 from node.exchange.admin.contest_progress import changed
 from node.exchange.admin.contests import (
     ALL_ENTRANTS_MAX,
@@ -119,7 +119,7 @@ def modify(state: State, command: ModifyContest, raw: bytes, events: list[Event]
     contest.name, contest.start_ns, contest.end_ns = command.name, command.start_ns, command.end_ns
     events.append(changed(contest))
     if contest.halts_market and contest.instruments != instruments_before:
-        contest_halts.halt_market(state, contest, events)
+        contest_suspensions.halt_market(state, contest, events)
     _cancel_forbidden(state, contest, events)
 
 
@@ -165,16 +165,16 @@ def set_status(state: State, command: SetContestStatus, raw: bytes, events: list
         if contest.status == Status.PENDING and status != Status.OPEN:
             raise Refused(rejects.CONTEST_CONFLICT, Message("contest_not_started", name=contest.name))
         if contest.status == Status.PAUSED and status == Status.OPEN:
-            contest_halts.check_resume(state, contest)
+            contest_suspensions.check_resume(state, contest)
         if status == Status.FINISHED:
             contest_progress.finish(state, contest)
         contest.status = status
     events.append(changed(contest))
     contest_progress.clean_up(state, events)
     if status == Status.PAUSED and command.halt_market:
-        contest_halts.halt_market(state, contest, events)
+        contest_suspensions.halt_market(state, contest, events)
     elif status != Status.PAUSED or contest.halts_market:
-        contest_halts.resume_market(state, contest, events)
+        contest_suspensions.resume_market(state, contest, events)
     _cancel_forbidden(state, contest, events)
 
 
@@ -218,7 +218,7 @@ def reset(state: State, command: ResetContest, raw: bytes, events: list[Event]) 
             account_rules.assign(new.account, account_rules.values_of(entrant.account))
             limit_changes.follow(state, new.account, events)
     contest_progress.clean_up(state, events)
-    contest_halts.resume_market(state, contest, events)
+    contest_suspensions.resume_market(state, contest, events)
 
 
 def delete(state: State, command: DeleteContest, raw: bytes, events: list[Event]) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from node.exchange.admin import contest_halts, contest_market, contest_results
+from node.exchange.admin import contest_market, contest_results, contest_suspensions
 from node.exchange.admin.contests import Contest, Entrant, Status
 from node.exchange.admin.equity_curve import EquityCurve
 from node.exchange.codes import BY_ADMINISTRATOR, LIQUIDATION, OPEN
@@ -227,7 +227,7 @@ def advance(state: State, events: list[Event]) -> None:
         else:
             contest.status = int(Status.OPEN)
         events.append(changed(contest))
-        contest_halts.resume_market(state, contest, events)
+        contest_suspensions.resume_market(state, contest, events)
     clean_up(state, events)
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.admin import contest_halts, contest_results
+from node.exchange.admin import contest_results, contest_suspensions
 from node.exchange.admin.contests import Status, check_not_in_contest
 from node.exchange.codec import request_bytes
 from node.exchange.codes import BY_ADMINISTRATOR, LIQUIDATION, NO_LONGER_RESERVED, OPEN
@@ -240,7 +240,7 @@ def plan_relisting(state: State, command: RelistInstrument) -> InstrumentReliste
         raise Refused(
             rejects.CORRECTION_REFUSED, Message("margin_rule_differs", rule=terms.margin_rule, product=terms.product)
         )
-    is_halted = bool(contest_halts.halt_reason(state, instrument))
+    is_halted = bool(contest_suspensions.halt_reason(state, instrument))
     suspended = command.suspended or products.changes_of(instrument).suspended or is_halted
     return InstrumentRelisted(
         name,
@@ -270,7 +270,7 @@ def relist(state: State, command: RelistInstrument, raw: bytes, events: list[Eve
         elif changes.suspended:
             instrument.status_reason = changes.reason
         else:
-            instrument.status_reason = contest_halts.halt_reason(state, instrument)
+            instrument.status_reason = contest_suspensions.halt_reason(state, instrument)
         instrument.venue.margin_rules[instrument.terms.product] = instrument.terms.margin_rule
         listing.claim_code(state, instrument)
         if instrument in state.triggers.ending:

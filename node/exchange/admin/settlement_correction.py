@@ -7,7 +7,7 @@ difference only moves between today's position profit and the settled balance. A
 cost, so a busted trade does not count.
 
 `plan` changes nothing and is also the preview. A correction is O(instruments + holders + resting orders), so it
-reaches the holders in steps (`change_steps`).
+reaches the holders in steps (`term_changes`).
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from node.exchange.admin.trade_bust import busted_today
 from node.exchange.codec import decode_events, encode_events, request_bytes
 from node.exchange.commands import SOURCE_LIMITS, CorrectSettlement
 from node.exchange.contracts import listing
-from node.exchange.contracts.change_state import RESETTLING, RunningChange
 from node.exchange.contracts.instruments import Instrument, day_limits
+from node.exchange.contracts.term_change_state import RESETTLING, RunningChange
 from node.exchange.events import AccountSettled, Event, SettlementCorrected, StatementCorrected
 from node.exchange.execution import auction, limit_priority
 from node.exchange.funds import debts, liquidation, loss_limit
@@ -337,7 +337,7 @@ def _set_prices(
 
 
 def _start_steps(state: State, command: CorrectSettlement, events: list[Event]) -> None:
-    """Correct the instruments' prices, and leave their holders to `change_steps`."""
+    """Correct the instruments' prices, and leave their holders to `term_changes`."""
     prices = checked_prices(state, command)
     change = RunningChange(command.by)
     change.stage = RESETTLING

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from node.exchange import rejects
-from node.exchange.admin import contest_halts
+from node.exchange.admin import contest_suspensions
 from node.exchange.codes import (
     AUCTION_MATCH,
     AUCTION_NO_CANCEL,
@@ -32,10 +32,10 @@ from node.exchange.commands import (
     is_median,
 )
 from node.exchange.contracts import source_limits
-from node.exchange.contracts.change_state import RunningChange
 from node.exchange.contracts.instruments import Instrument, Venue, day_limits, find_fault
 from node.exchange.contracts.product_changes import NO_CHANGES
 from node.exchange.contracts.schedule import after_change, in_force, scheduled_event, values_of
+from node.exchange.contracts.term_change_state import RunningChange
 from node.exchange.events import Event, InstrumentListed, InstrumentModified, InstrumentStatusChanged, PriceBandSet
 from node.exchange.execution import auction, limit_priority, private_orders
 from node.exchange.execution.orders import Order
@@ -236,7 +236,7 @@ def is_requested(by: str, origin: str) -> bool:
 
 
 def follow_in_steps(state: State, instrument: Instrument, by: str, events: list[Event]) -> None:
-    """Leave the work of `follow_terms` and `follow_phase` to `change_steps`."""
+    """Leave the work of `follow_terms` and `follow_phase` to `term_changes`."""
     clear_orders(instrument, events, instrument.lower_limit_ticks, instrument.upper_limit_ticks)
     if state.change is None:
         state.change = RunningChange(by)
@@ -306,7 +306,7 @@ def set_instrument_status(state: State, command: SetInstrumentStatus, raw: bytes
             rejects.BAD_INSTRUMENT, Message("instrument_status_invalid", status=command.status, allowed=list(SETTABLE))
         )
     check_note("reason", command.reason, rejects.BAD_INSTRUMENT)
-    if command.status == ACTIVE and (reason := contest_halts.waiting_halt_reason(state, instrument)):
+    if command.status == ACTIVE and (reason := contest_suspensions.waiting_halt_reason(state, instrument)):
         command = replace(command, status=int(InstrumentStatus.SUSPENDED), reason=reason)
     held_in_auction = instrument.status == AUCTION and instrument.phase == AUCTION_ORDER
     instrument.status = command.status
@@ -631,7 +631,7 @@ def _age(order: Order) -> int:
     return order.order_id
 
 
-HANDLERS: Final[Handlers] = {  # `products.list_month` handles a listing, and `change_steps` a modification
+HANDLERS: Final[Handlers] = {  # `products.list_month` handles a listing, and `term_changes` a modification
     SetInstrumentStatus: set_instrument_status,
     DelistInstrument: delist_instrument,
     SetPriceBand: set_price_band,

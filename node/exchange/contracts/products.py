@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import asdict, replace
 
 from node.exchange import rejects
-from node.exchange.admin import contest_halts
+from node.exchange.admin import contest_suspensions
 from node.exchange.commands import (
     ADDED,
     Command,
@@ -182,7 +182,7 @@ def list_month(state: State, command: ListInstrument, raw: bytes, events: list[E
     month = state.instruments[command.instrument_id]
     changes = changes_of(month)
     if not changes.suspended:
-        contest_halts.halt_new(state, month, events)
+        contest_suspensions.halt_new(state, month, events)
     if changes.suspended:
         listing.set_instrument_status(
             state, SetInstrumentStatus(month.instrument_id, SUSPENDED, changes.reason), raw, events

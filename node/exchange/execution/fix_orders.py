@@ -1,7 +1,7 @@
 """Handlers for the orders, cancels and replacements of FIX sessions (RULES.md, at-most-once).
 
 A ClOrdID is unique only within its session and trading day, so it cannot serve as the account's idempotency key. The
-session detects repeats instead (`api.backend.fix.client_ids`), and these commands are always executed.
+session detects repeats instead (`api.services.fix_client_ids`), and these commands are always executed.
 """
 
 from __future__ import annotations

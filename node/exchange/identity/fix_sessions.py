@@ -1,5 +1,5 @@
 """Handlers for the commands that record FIX logons and sequence numbers. They leave the exchange's state unchanged:
-`api.backend.fix.streams` reads these commands from the log.
+`api.socket_backend.fix.streams` reads these commands from the log.
 """
 
 from __future__ import annotations

@@ -168,7 +168,7 @@ class Rules(NamedTuple):
     fair_contests: bool = False
     tracks_lots: bool = False  # a position lists its fills, and the oldest close first (`open_lots`)
     nets_orders: bool = False  # an opening order reserves only the margin that it would add to the larger side
-    extends_fix: bool = False  # the commands with tags 180 to 184, and their part of `api.backend.fix.streams`
+    extends_fix: bool = False  # the commands with tags 180 to 184, and their part of `api.socket_backend.fix.streams`
     stops_spare_new_lots: bool = False  # a stop closes only lots that were held when it triggered (`stop_lots`)
     clamps_band: bool = False  # the centre of a price band is kept within the day's price limits
     indicates_after_expiry: bool = False  # GTD orders that a new holiday ends update the indicative auction price
@@ -218,7 +218,7 @@ class Rules(NamedTuple):
     halts_delay_steps: bool = False  # a day on which a contract was halted and never traded raises no margin
     lists_only_holders: bool = False  # a settlement lists an account for liquidation only if it holds lots
     has_market_switch: bool = False  # one command halts, resumes, opens or closes the whole market
-    changes_in_steps: bool = False  # a requested change of terms or prices spans commands (`change_steps`)
+    changes_in_steps: bool = False  # a requested change of terms or prices spans commands (`term_changes`)
     keeps_live_keys: bool = False  # the idempotency key of a live order is never evicted
     rejects_reused_headers: bool = False  # the API derives a key from the Idempotency-Key header alone
     slows_unmatched: bool = False  # many liquidations without a counterparty retry less often (`unmatched`)

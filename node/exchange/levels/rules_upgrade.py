@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from node.exchange import rejects
-from node.exchange.admin import contest_halts
+from node.exchange.admin import contest_suspensions
 from node.exchange.codes import AUCTION_NO_CANCEL, AUCTION_ORDER, CLOSE
 from node.exchange.commands import RaiseRules
 from node.exchange.contracts import main_contracts
@@ -103,7 +103,7 @@ def follow(state: State, rules: Rules) -> None:
             if user.status == user_admin.DELETED:
                 user_admin.erase_account_names(user)
     if rules.shares_halts and not before_rules.shares_halts:
-        contest_halts.adopt(state)
+        contest_suspensions.adopt(state)
     if rules.shares_ids and not before_rules.shares_ids:
         for user in state.users.values():
             if user.requests.total:

@@ -18,10 +18,10 @@ from node.exchange.admin.announcements import Announcement
 from node.exchange.admin.contests import Contest, Contests, Entrant
 from node.exchange.admin.equity_curve import EquityCurve
 from node.exchange.commands import SetSchedule
-from node.exchange.contracts.change_state import RunningChange
 from node.exchange.contracts.instruments import Instrument, Venue
 from node.exchange.contracts.product_changes import ProductChanges
 from node.exchange.contracts.schedule import Bounds, Schedule, Values
+from node.exchange.contracts.term_change_state import RunningChange
 from node.exchange.events import DaySettled
 from node.exchange.execution.book import Book, Level, Side
 from node.exchange.execution.matching import Matcher

@@ -10,7 +10,7 @@ from typing import Final
 
 from node.exchange.admin import contest_market, contest_progress
 from node.exchange.commands import AdvanceClock
-from node.exchange.contracts import change_steps
+from node.exchange.contracts import term_changes
 from node.exchange.events import ClockAdvanced, Event
 from node.exchange.funds import closed_accounts, debtor_orders, liquidation, risk_monitor
 from node.exchange.identity import cancel_on_disconnect, restored_freezes
@@ -38,7 +38,7 @@ def _steps_due_ns(state: State) -> list[int]:
     return [
         sessions.due_ns(state),
         settlement.due_ns(state),
-        change_steps.due_ns(state),
+        term_changes.due_ns(state),
         market_halt.due_ns(state),
         market_opening.due_ns(state),
         contest_progress.due_ns(state),
@@ -89,7 +89,7 @@ def run_due(state: State, events: list[Event], checks_risk: bool) -> None:
     In a round with private fills they run between the snapshots instead, because they may take many commands.
     """
     if state.change is not None:  # alone, because the leader adds these events to the change's response
-        change_steps.advance(state, state.change, events)
+        term_changes.advance(state, state.change, events)
         return
     settlement.advance(state, events)
     if state.settlements.running is None:  # everything else waits until the day is settled

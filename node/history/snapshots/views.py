@@ -19,7 +19,7 @@ from typing import Final
 
 import msgspec
 
-from api.backend.publishing.hub import Hub
+from api.socket_backend.publishing.hub import Hub
 from node.exchange.events import TradeExecuted
 from node.views.candles import Bar, Candles
 from node.views.fill import PackedList

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from api.schemas.trading import read_coerced
-from api.settings import AUTO, DIRECTORY, WORKERS_MAX, ApiSettings, FundingSettings, MailSettings
+from api.base.schemas.trading import read_coerced
+from api.base.settings import AUTO, DIRECTORY, WORKERS_MAX, ApiSettings, FundingSettings, MailSettings
 from consensus.ports import Member
 from node.exchange.commands import ListInstrument, SetCalendar, SetPriceBand, is_added
 from node.host.config.addresses import Address, BindAddress

@@ -7,7 +7,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
-from api.settings import ApiSettings, FundingSettings, MailSettings
+from api.base.settings import ApiSettings, FundingSettings, MailSettings
 from node.exchange.markets.generator_state import HISTORY_DAYS_MAX
 from node.exchange.trading_day.calendar import HOLIDAYS_MAX
 from node.exchange.types import INSTRUMENTS_MAX

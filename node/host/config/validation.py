@@ -9,8 +9,8 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
-from api.identity.client_address import is_network
-from api.settings import ApiSettings, MailSettings
+from api.access.identity.client_address import is_network
+from api.base.settings import ApiSettings, MailSettings
 from consensus.network.addresses import is_address, is_name
 from node.exchange.texts import is_email
 from node.host.config.addresses import Address

@@ -43,15 +43,15 @@ MODULES: Final = (
 # modules, and treats all other imports as untyped. It checks annotated types at run time, and it drops the annotations
 # that msgspec needs, so these modules define no Structs.
 OTHER_MODULES: Final = (
-    "api.backend.fix.executions", "api.backend.plain_commands", "api.backend.plain_encoding",
-    "api.backend.publishing.private", "api.backend.publishing.private_update", "api.backend.publishing.saved_accounts",
-    "api.backend.publishing.saved_orders", "api.backend.records", "api.backend.submissions",
-    "api.commands.order_results", "api.fix.framing", "api.fix.plain_orders", "api.fix.reports",
-    "api.render.fields", "api.sockets.encoding", "api.sockets.outbox", "api.ws.dispatch", "api.ws.json_events",
-    "api.ws.packed_events", "api.ws.packing", "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle",
-    "consensus.flow_control.group_commit", "consensus.monitoring.latency", "node.history.row_writer",
-    "node.views.quotes", "node.views.summary", "node.views.tape", "node.views.trade_index", "node.views.trade_list",
-    "qaexchange.frame_reader",
+    "api.base.frame_encoding", "api.fix.framing", "api.fix.plain_orders", "api.fix.reports",
+    "api.operations.commands.order_results", "api.operations.responses.fields", "api.socket_backend.fix.executions",
+    "api.socket_backend.plain_commands", "api.socket_backend.plain_encoding", "api.socket_backend.publishing.private",
+    "api.socket_backend.publishing.private_update", "api.socket_backend.publishing.saved_accounts",
+    "api.socket_backend.publishing.saved_orders", "api.socket_backend.records", "api.socket_backend.submissions",
+    "api.transport.sockets.outbox", "api.ws.dispatch", "api.ws.json_events", "api.ws.packed_events", "api.ws.packing",
+    "api.ws.pipeline", "api.ws.private_events", "api.ws.throttle", "consensus.flow_control.group_commit",
+    "consensus.monitoring.latency", "node.history.row_writer", "node.views.quotes", "node.views.summary",
+    "node.views.tape", "node.views.trade_index", "node.views.trade_list", "qaexchange.frame_reader",
 )  # fmt: skip
 ALL_MODULES: Final = (*(f"{PACKAGE}.{name}" for name in MODULES), *OTHER_MODULES)
 SOURCES: Final = Path(__file__).parents[2] / "exchange"

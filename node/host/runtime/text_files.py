@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from api.tables import encodings
+from api.operations.tables import encodings
 
 
 def text_of(data: bytes) -> str:

@@ -17,7 +17,7 @@ from typing import Final
 
 from cryptography import x509
 
-from api.http.tls import server_context
+from api.access.tls import server_context
 from node.host.config.loader import CERTIFICATE_WARN_DAYS, ClusterConfig
 from node.host.errors import SecretsError
 from node.host.runtime.clock import Clock, SystemClock

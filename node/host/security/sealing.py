@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from api.identity.seals import KEY_BYTES
+from api.access.identity.seals import KEY_BYTES
 from node.host.config.loader import ClusterConfig
 from node.host.errors import SecretsError
 from node.host.runtime import entropy, json_files

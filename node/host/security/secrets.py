@@ -23,7 +23,7 @@ from typing import Final
 import bcrypt
 import msgspec
 
-from api.identity.tokens import KEY_BYTES_MIN, KEYS_MAX
+from api.access.identity.tokens import KEY_BYTES_MIN, KEYS_MAX
 from node.host.config.loader import ClusterConfig
 from node.host.config.schema import ADMIN_USERNAME as ADMIN_USERNAME
 from node.host.errors import SecretsError

@@ -1,4 +1,4 @@
-"""A node's own token signing key (`api.identity.node_keys`): `<data_dir>/<node>/token.key`, mode 0600.
+"""A node's own token signing key (`api.access.identity.node_keys`): `<data_dir>/<node>/token.key`, mode 0600.
 
 The node generates the key if it is missing. Bundles and backups exclude it, because losing it only forces the node's
 users to log in again.
@@ -12,7 +12,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from api.identity.node_keys import NodeKey
+from api.access.identity.node_keys import NodeKey
 from node.host.config.loader import ClusterConfig
 from node.host.errors import SecretsError
 from node.host.security import private_files

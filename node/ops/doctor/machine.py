@@ -14,7 +14,7 @@ from typing import Final
 
 import google_crc32c
 
-from api import built_pages
+from api.base import built_pages
 from node.host import open_files
 from node.host.config.loader import ClusterConfig
 from node.ops.doctor import nodes

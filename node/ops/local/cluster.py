@@ -34,7 +34,7 @@ from typing import IO, Any, Final, Self
 
 import trio
 
-from api.settings import PASSWORD_COST_MIN
+from api.base.settings import PASSWORD_COST_MIN
 from consensus.network.system import reuse_address
 from node.host.config import default as config_default
 from node.host.config.loader import ANY_MONTH, ClusterConfig, NodeConfig, load_config, tables_of

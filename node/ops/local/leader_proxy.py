@@ -15,7 +15,7 @@ from typing import Final
 
 import trio
 
-from api.http.leader_proxy import connect, tunnel
+from api.transport.http.leader_proxy import connect, tunnel
 from node.host.config.loader import ClusterConfig, NodeConfig
 from node.host.security import client_tls
 from node.host.status.cluster_status import NodeView, Overview, PollResult, StatusPoller

@@ -9,9 +9,9 @@ from __future__ import annotations
 import time
 from contextlib import suppress
 
-from api.identity import node_tokens
-from api.identity.node_keys import NodeKeys
-from api.identity.tokens import TokenKeys
+from api.access.identity import node_tokens
+from api.access.identity.node_keys import NodeKeys
+from api.access.identity.tokens import TokenKeys
 from node.host.config.loader import ClusterConfig
 from node.host.security import secrets, token_key
 from qaexchange import Conflict, Forbidden, TrioClient

@@ -18,7 +18,7 @@ from typing import Any, Final
 import msgspec
 import trio
 
-from api.settings import PASSWORD_COST_MIN
+from api.base.settings import PASSWORD_COST_MIN
 from node.host.config import default
 from node.host.config.loader import ClusterConfig, load_config, tables_of
 from node.host.config.writer import to_toml

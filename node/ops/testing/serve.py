@@ -20,7 +20,7 @@ from zlib import crc32
 import msgspec
 import trio
 
-from api.schemas.live import PlayLive
+from api.base.schemas.live import PlayLive
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.commands import AdvanceClock, Command, PlaceOrder
 from node.exchange.execution.trading import PASSED_NS
@@ -135,7 +135,7 @@ def _is_repeat(machine: Machine, order: PlaceOrder, raw: bytes) -> bool:
 
 
 class _Quotes:
-    """Implements `api.ports.LivePort`. A request returns only when everything that it caused has happened."""
+    """Implements `api.base.ports.LivePort`. A request returns only when everything that it caused has happened."""
 
     def __init__(
         self,

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, Self
 
+from api.base.schemas.live import CONTRACTS_MAX, SILENCE_S, SILENCE_S_MAX, SNAPSHOTS_MAX
 from api.ctp.records.common import is_visible
-from api.schemas.live import CONTRACTS_MAX, SILENCE_S, SILENCE_S_MAX, SNAPSHOTS_MAX
 from node.prices.live.recorder import Recorder
 from node.prices.live.ticks import LiveTick
 from node.prices.live.tracker import Pending, Tracker, Unusable

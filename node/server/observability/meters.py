@@ -6,7 +6,7 @@ from collections import Counter, deque
 from collections.abc import Sequence
 from typing import Final
 
-from api.ports import StateMark
+from api.base.ports import StateMark
 from consensus.monitoring.latency import WORK_S, Histogram
 from node.exchange.events import Event
 from node.host.runtime.clock import Clock

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from api.ports import Clock, DiskStats, HistoryStats, StateMark, WorkTimings
+from api.base.ports import Clock, DiskStats, HistoryStats, StateMark, WorkTimings
 from consensus.monitoring.latency import WAITS_S, Histogram
 from node.history.store import History
 from node.host.native import fallback

@@ -30,8 +30,8 @@ from importlib.util import find_spec
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from api.ports import Trace
-from api.supervisor import Supervisor
+from api.base.ports import Trace
+from api.context.supervisor import Supervisor
 from storage.release import RELEASE
 
 if TYPE_CHECKING:

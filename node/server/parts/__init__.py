@@ -32,7 +32,7 @@ class Part(Protocol):
         """Return the tasks that are restarted after a failure, by their label in `qaexchange_task_failures_total`."""
 
     def problems(self, status: ReplicaStatus) -> Iterator[Problem]:
-        """Yield the part's current problems, of the kinds in `api.monitoring.problems`.
+        """Yield the part's current problems, of the kinds in `api.context.monitoring.problems`.
 
         They are public: a text never names a user or an account, and never quotes an exception.
         """

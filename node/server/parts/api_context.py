@@ -6,7 +6,7 @@ from functools import partial
 
 from msgspec.structs import asdict
 
-from api.context import (
+from api.context.parts import (
     ApiContext,
     BackupSources,
     HistorySources,

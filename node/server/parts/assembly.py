@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Iterator
 
-from api.supervisor import Supervisor
+from api.context.supervisor import Supervisor
 from node.host.config.loader import ClusterConfig
 from node.host.runtime.clock import Clock
 from node.server.parts import Part

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec import structs
 
-from api.monitoring.problems import report
-from api.supervisor import Supervisor
+from api.context.monitoring.problems import report
+from api.context.supervisor import Supervisor
 from consensus.ports import ReplicaStatus
 from node.backup import log_shipping, stream, tables
 from node.backup.divergence import DivergenceCheck

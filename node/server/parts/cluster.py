@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from api.monitoring.problems import report
+from api.context.monitoring.problems import report
 from consensus.ports import ReplicaStatus
 from node.host.config.loader import ClusterConfig
 from node.server.parts import Tasks

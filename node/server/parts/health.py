@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from api.monitoring.health import forwarding_fault
-from api.monitoring.problems import report
-from api.monitoring.server_errors import ServerErrors
-from api.settings import ApiSettings
+from api.base.settings import ApiSettings
+from api.context.monitoring.health import forwarding_fault
+from api.context.monitoring.problems import report
+from api.context.monitoring.server_errors import ServerErrors
 from consensus.ports import ReplicaStatus
 from node.server.parts.assembly import Parts
 from qaexchange.bodies.admin.cluster import Problem
@@ -20,7 +20,7 @@ _SEVERITIES: Final = ("critical", "warning", "notice")
 
 
 class NodeHealth:
-    """Implements `api.ports.HealthPort`."""
+    """Implements `api.base.ports.HealthPort`."""
 
     def __init__(self, parts: Parts, settings: ApiSettings) -> None:
         self._parts = parts

@@ -8,8 +8,8 @@ from typing import Final
 
 import trio
 
-from api.monitoring.problems import history_incomplete, report
-from api.supervisor import Supervisor
+from api.context.monitoring.problems import history_incomplete, report
+from api.context.supervisor import Supervisor
 from consensus.errors import Fatal
 from consensus.ports import ReplicaStatus
 from node.history.archiver import Archiver

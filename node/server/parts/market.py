@@ -7,9 +7,9 @@ from functools import partial
 
 import trio
 
-from api.monitoring.problems import report
-from api.queries.risk_warnings import RiskWarnings
-from api.supervisor import Supervisor
+from api.context.monitoring.problems import report
+from api.context.supervisor import Supervisor
+from api.operations.queries.risk_warnings import RiskWarnings
 from consensus.ports import ReplicaStatus, Role
 from node.host.config.loader import ClusterConfig
 from node.host.runtime.clock import Clock, CorrectedClock

@@ -8,10 +8,10 @@ from typing import Final
 
 import trio
 
-from api.http.tls import Handshakes
-from api.identity.seals import Seals
-from api.identity.tokens import KeysError, TokenKeys
-from api.monitoring.problems import peer_certificate, report
+from api.access.identity.seals import Seals
+from api.access.identity.tokens import KeysError, TokenKeys
+from api.access.tls import Handshakes
+from api.context.monitoring.problems import peer_certificate, report
 from consensus.ports import ReplicaStatus
 from node.host.config.loader import CERTIFICATE_WARN_DAYS, ClusterConfig
 from node.host.errors import SecretsError

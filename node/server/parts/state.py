@@ -6,10 +6,10 @@ import os
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from api.backend.publishing.hub import Hub
-from api.monitoring.problems import INVARIANT_BROKEN, compiled_failed, report
-from api.ports import QueryLimits
-from api.supervisor import Supervisor
+from api.base.ports import QueryLimits
+from api.context.monitoring.problems import INVARIANT_BROKEN, compiled_failed, report
+from api.context.supervisor import Supervisor
+from api.socket_backend.publishing.hub import Hub
 from consensus.ports import ReplicaStatus
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryPool

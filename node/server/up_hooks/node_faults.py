@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from api.limits import listener
+from api.access.limits import listener
 from consensus.network.system import borrowed
 from node.exchange.codec import decode_command
 from node.exchange.commands import PlaceOrder

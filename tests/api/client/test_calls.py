@@ -7,7 +7,7 @@ from decimal import Decimal
 import msgspec
 import pytest
 
-from api.errors import CATALOGUE
+from api.base.errors import CATALOGUE
 from qaexchange import errors
 from qaexchange.models import Modify, NewOrder
 from qaexchange.paging import Iterators

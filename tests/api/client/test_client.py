@@ -14,8 +14,8 @@ import pyotp
 import pytest
 import trio
 
+from api.base.settings import Bank
 from api.rest import ROUTES, ctp, pages, tqsdk
-from api.settings import Bank
 from node.exchange.commands import AdvanceClock
 from node.exchange.contracts.product_changes import PRODUCT_TERMS
 from node.exchange.levels.rules import NEWEST

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.limits import defaults
+from api.access.limits import defaults
 from api.shm import publisher
 from api.shm.publisher import Publisher
 from api.shm.writer import MarketFile as Writer

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import trio
 
+from api.base.settings import Bank
 from api.ctp.front.settings import FrontSettings
 from api.ctp.interface.abi import abi_of
-from api.settings import Bank
 from node.exchange.commands import CorrectSettlement, PlaceOrder, PublishAnnouncement, SetSchedule
 from node.exchange.types import MONEY_SCALE, Role
 from qaexchange import TrioClient, Unavailable

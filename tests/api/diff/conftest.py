@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from api.settings import Bank
+from api.base.settings import Bank
 from tests.api.conftest import server  # noqa: F401 (a fixture)
 from tests.api.diff.market import newest_exchange
 from tests.api.diff.packages import NotHere, install_javascript, install_python

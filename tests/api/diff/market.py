@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from api.identity.node_keys import NodeKey, NodeKeys
+from api.access.identity.node_keys import NodeKey, NodeKeys
 from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules
 from node.exchange.levels.rules import LEVELS
 from tests.api.exchange import COPPER, Exchange, Node, exchange

@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import trio
 
+from api.access.limits.rate import Buckets
+from api.base.ports import Requester
 from api.diff import portfolio, shared_state
 from api.diff.market_data import charts, graphql, symbols, ticks
-from api.limits.rate import Buckets
-from api.ports import Requester
-from api.render import objects as render
+from api.operations.responses import objects as render
 from node.exchange.commands import CancelAll, PlaceOrder
 from tests.api.diff.client import Client
 from tests.api.diff.market import INDEX, SECOND, Traders, newest_exchange

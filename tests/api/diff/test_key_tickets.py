@@ -4,16 +4,16 @@ import jwt
 import pytest
 import trio
 
+from api.access.identity import api_keys
 from api.diff import session
-from api.identity import api_keys
 from node.exchange.commands import EndKey, RevokeTokens, SetRoles, SetUserStatus
 from node.exchange.types import Role, UserStatus
+from tests.api.access.identity.replaying import ACCEPTED, RETRY, by_diff_handshake
+from tests.api.access.identity.test_api_keys import DAY_NS, make_key, shown
 from tests.api.diff.client import Client
 from tests.api.diff.market import newest_exchange
 from tests.api.diff.test_logins import refused, ticket
 from tests.api.exchange import COPPER, client, exchange
-from tests.api.identity.replaying import ACCEPTED, RETRY, by_diff_handshake
-from tests.api.identity.test_api_keys import DAY_NS, make_key, shown
 
 
 def claims_in(token):

@@ -11,9 +11,9 @@ import httpx
 import jwt
 import pytest
 
-from api.identity.tickets import Tickets
-from api.identity.tokens import TokenKeys
-from api.sockets.closing import NOT_LEADER
+from api.access.identity.tokens import TokenKeys
+from api.services.tickets import Tickets
+from api.transport.sockets.closing import NOT_LEADER
 from consensus.errors import NoQuorum
 from node.exchange.commands import OpenAccount, SetUserStatus
 from node.exchange.types import Role, UserStatus

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from api.backend import history, portfolios
+from api.base.errors import SERVICE_UNAVAILABLE, ApiError
 from api.diff import past_trades
-from api.errors import SERVICE_UNAVAILABLE, ApiError
-from api.queries.whole_lists import HistoryReader
-from api.render import objects as render
+from api.operations.queries.whole_lists import HistoryReader
+from api.operations.responses import objects as render
+from api.socket_backend import history, portfolios
 from node.exchange import types
 from node.exchange.commands import PlaceOrder
 from node.exchange.events import TradeExecuted

@@ -18,12 +18,12 @@ from websockets.uri import parse_uri
 from api.diff.market_data.quotes import QuoteFeed
 from api.diff.peek_reader import is_peek
 from api.diff.push_scheduler import PushScheduler
-from api.server import services_for
+from api.server.app import services_for
 from node.exchange.commands import PlaceOrder
 from node.host.config.loader import load_config
 from node.host.security import certificates, client_tls
+from tests.api.access.test_tls import CLUSTER, shown
 from tests.api.exchange import COPPER, Node, exchange
-from tests.api.http.test_tls import CLUSTER, shown
 
 PEEK = {"aid": "peek_message"}
 

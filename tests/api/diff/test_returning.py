@@ -9,9 +9,9 @@ import jwt
 import pytest
 import trio
 
-from api.backend import portfolios
-from api.identity.tickets import program_start
 from api.rest.tqsdk import REALM
+from api.services.tickets import program_start
+from api.socket_backend import portfolios
 from node.exchange.commands import Deposit, PlaceOrder, SettleDay
 from tests.api.diff.client import Client
 from tests.api.diff.market_data.test_continuous import FEB, MAR, Copper

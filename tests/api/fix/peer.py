@@ -8,8 +8,8 @@ from typing import Any, Self
 import trio
 from msgspec.structs import astuple
 
-from api.backend.fix.streams import FixStreams, Stream
 from api.fix.sender import AUTOMATIC_AFTER
+from api.socket_backend.fix.streams import FixStreams, Stream
 from chaos.workload.fix_initiator import Field, Received, encode, now, take_messages
 from node.exchange.commands import PlaceOrder
 from tests.api.exchange import COPPER, Node

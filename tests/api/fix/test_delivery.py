@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.backend.fix.retention import surplus
-from api.limits.rate import Bucket, Buckets
+from api.access.limits.rate import Bucket, Buckets
+from api.socket_backend.fix.retention import surplus
 from chaos.workload.fix_initiator import Field
 from node.exchange.commands import AdvanceFixSession, CancelOrder, ModifyOrder, OpenFixSession, RaiseRules
 from tests.api.exchange import COPPER, Node, client, exchange

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.backend.fix.gateway import FixGateway
-from api.backend.fix.streams import KEPT_DAYS, UNLOGGED_MAX, FixStreams, claim_of
-from api.backend.publishing.hub import Hub
+from api.services.fix_gateway import FixGateway
+from api.socket_backend.fix.streams import KEPT_DAYS, UNLOGGED_MAX, FixStreams, claim_of
+from api.socket_backend.publishing.hub import Hub
 from chaos.workload.fix_initiator import Initiator, Received, now
 from consensus.errors import ConsensusError
 from node.exchange.codec import decode_command, encode_command
@@ -111,7 +111,7 @@ async def test_every_request_is_answered_once_through_leader_changes_and_lost_co
 async def test_automatic_numbers_survive_a_leader_change_and_end_with_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("api.backend.fix.streams.AUTOMATIC_NS", 10**12)
+    monkeypatch.setattr("api.socket_backend.fix.streams.AUTOMATIC_NS", 10**12)
     async with exchange(tmp_path, 3) as cluster:
         old = await cluster.leader()
         await old.raise_rules()

@@ -7,9 +7,9 @@ import random
 import pytest
 import trio
 
+from api.access.limits.rate import Bucket
 from api.fix import market_data
 from api.fix.sender import Sender
-from api.limits.rate import Bucket
 from chaos.workload.fix_initiator import Field, Received
 from node.exchange.commands import CancelAll, PlaceOrder, SetInstrumentStatus
 from node.exchange.types import InstrumentStatus

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.backend.fix import streams as fix_streams
+from api.socket_backend.fix import streams as fix_streams
 from chaos.workload.fix_initiator import now
 from node.exchange.commands import AdvanceClock, CancelOrder, ModifyOrder, RaiseRules, SettleDay
 from node.exchange.types import Role

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 import trio
 
-from api.backend.fix.gateway import FixGateway
+from api.services.fix_gateway import FixGateway
 from chaos.workload.fix_initiator import Field, now
 from consensus.errors import Overloaded
 from node.exchange.commands import AdvanceClock, Deposit, ForceLiquidate, OpenAccount, PlaceOrder, SettleDay

@@ -7,13 +7,13 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from api.backend.plain_commands import request_of
-from api.errors import ApiError
+from api.base.errors import ApiError
 from api.fix import messages, order_messages
 from api.fix.framing import Framer, frame
 from api.fix.logon import check_sending_time, read_logon
 from api.fix.messages import InvalidMessage, parse
 from api.fix.plain_orders import PlainOrders
+from api.socket_backend.plain_commands import request_of
 from chaos.workload.fix_initiator import Field, encode
 
 TIME = "20270115-01:30:00.000"

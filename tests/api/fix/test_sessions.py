@@ -9,9 +9,9 @@ from unittest import mock
 import pytest
 import trio
 
-from api.backend.fix import streams as fix_streams
-from api.backend.fix.gateway import FixGateway
-from api.limits.rate import Buckets
+from api.access.limits.rate import Buckets
+from api.services.fix_gateway import FixGateway
+from api.socket_backend.fix import streams as fix_streams
 from chaos.workload.fix_initiator import Field, encode, now
 from node.exchange.commands import Deposit, RevokeTokens, SetUserStatus
 from node.exchange.types import UserStatus

@@ -25,7 +25,7 @@ PATIENCE_S = 60
 TOKEN_PATH = "/auth/realms/shinnytech/protocol/openid-connect/token"
 # The intervals at which updates are sent or polled, so that a step need not wait for them.
 SHORTER = {
-    "api.sockets.klines.PUBLISH_INTERVAL_S": 0.03,
+    "api.transport.sockets.klines.PUBLISH_INTERVAL_S": 0.03,
     "api.diff.push_scheduler.REVALUE_S": 0.03,
     "api.ctp.front.ticks.SNAPSHOT_NS": 20_000_000,
     "api.ctp.front.market.POLL_S": 0.4,

@@ -13,7 +13,7 @@ import trio
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.trio.client import connect
 
-from api.leader import Leadership
+from api.context.leader import Leadership
 from tests.api.exchange import COPPER, KEYS, Node, client, order
 from tests.api.sockets import Trader
 

@@ -12,13 +12,14 @@ from unittest import mock
 import pytest
 import trio
 
-from api import server, services
-from api.http import dispatch
-from api.http.forwarding import Forwarder
-from api.http.messages import NotDelivered
-from api.leader import Leadership
-from api.limits import defaults, files
-from api.limits.concurrency import reserved, spare
+from api.access.limits import defaults, files
+from api.access.limits.concurrency import reserved, spare
+from api.context.leader import Leadership
+from api.server import app
+from api.server.http_servers import dispatch
+from api.services import shared
+from api.transport.http.forwarding import Forwarder
+from api.transport.http.messages import NotDelivered
 from examples import sqlite_copy
 from node.exchange.commands import Deposit, OpenAccount, RaiseRules, RevokeTokens, SetRoles
 from node.exchange.levels.rules import LEVELS
@@ -93,7 +94,7 @@ async def test_a_waiting_request_gets_an_account_opened_meanwhile_and_ends_with_
 
 
 async def test_only_a_request_that_would_wait_is_refused_and_waiting_keeps_no_other_out(tmp_path, monkeypatch):
-    monkeypatch.setattr(server, "REQUESTS_IN_FLIGHT_MAX", 1)
+    monkeypatch.setattr(app, "REQUESTS_IN_FLIGHT_MAX", 1)
     async with exchange(tmp_path) as cluster, trio.open_nursery() as nursery:
         node = await cluster.leader()
         node.context.history.waiting_consumers.limit = 1
@@ -124,7 +125,7 @@ async def test_a_consumer_who_disconnects_gives_its_place_up(node, monkeypatch):
 
 @pytest.mark.integration
 async def test_forwarded_consumers_keep_no_other_request_out(tmp_path, monkeypatch):
-    monkeypatch.setattr(services, "FORWARDED_MAX", 1)
+    monkeypatch.setattr(shared, "FORWARDED_MAX", 1)
     async with exchange(tmp_path, 3, forward_to_leader=True) as cluster, trio.open_nursery() as nursery:
         leader = await cluster.leader()
         follower, _ = await cluster.followers()
@@ -140,7 +141,7 @@ async def test_forwarded_consumers_keep_no_other_request_out(tmp_path, monkeypat
 
 @pytest.mark.integration
 async def test_consumers_who_wait_for_a_new_leader_keep_no_other_request_out(tmp_path, monkeypatch):
-    monkeypatch.setattr(services, "FORWARDED_MAX", 1)
+    monkeypatch.setattr(shared, "FORWARDED_MAX", 1)
     monkeypatch.setattr(dispatch, "LEADER_WAIT_S", 600.0)
     is_held = trio.Event()
 
@@ -167,7 +168,7 @@ async def test_consumers_who_wait_for_a_new_leader_keep_no_other_request_out(tmp
 @pytest.mark.integration
 async def test_a_follower_lets_the_leader_decide_who_may_wait_unless_it_lacks_files(tmp_path, monkeypatch):
     limit = defaults.WAITING_CONSUMERS_MAX
-    with mock.patch.object(server, "ApiServer", wraps=server.ApiServer) as servers:
+    with mock.patch.object(app, "ApiServer", wraps=app.ApiServer) as servers:
         async with exchange(tmp_path, 3, forward_to_leader=True) as cluster:
             leader = await cluster.leader()
             follower, _ = await cluster.followers()

@@ -13,7 +13,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.trio.client import connect
 
 from api import rest
-from api.monitoring.elections import ELECTIONS_KEPT, Elections
+from api.context.monitoring.elections import ELECTIONS_KEPT, Elections
 from api.rest.route import Access
 from api.rest.tqsdk import FollowedQuery
 from tests.api.exchange import Exchange, client, exchange, order

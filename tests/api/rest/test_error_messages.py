@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from api.errors import Refused
-from api.identity import api_keys
+from api.access.identity import api_keys
+from api.base.errors import Refused
 from node.exchange import rejects
 from node.exchange.commands import RaiseRules
 from node.exchange.types import Role

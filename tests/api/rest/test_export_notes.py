@@ -4,7 +4,7 @@ import warnings
 
 import pytest
 
-from api.ports import QueryLimits
+from api.base.ports import QueryLimits
 from qaexchange import ClientError, TrioClient
 from tests.api.exchange import PASSWORD
 from tests.api.rest.test_history_queries import sql, traded

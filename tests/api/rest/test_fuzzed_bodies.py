@@ -11,12 +11,12 @@ import pytest
 import trio
 
 from api import rest
-from api.errors import ApiError
+from api.base.errors import ApiError
 from api.rest.route import JSON, Route
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, Node
-from tests.api.http.test_server import answer, opened
 from tests.api.rest.identity.test_authorization import required, victim
+from tests.api.server.http_servers.test_server import answer, opened
 
 pytestmark = pytest.mark.integration
 

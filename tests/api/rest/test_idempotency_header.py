@@ -8,13 +8,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from api.errors import Refused
+from api.base.errors import Refused
+from api.base.schemas.encoding import encode
+from api.base.schemas.trading import read_query
+from api.base.settings import Bank
 from api.rest import ROUTES
 from api.rest.idempotency_header import key_of_header, key_of_request, own_keys, takes_header, with_key
-from api.schemas.encoding import encode
-from api.schemas.trading import read_query
-from api.settings import Bank
-from api.spec.examples import example_of
+from api.server.spec.examples import example_of
 from consensus.errors import NotLeader
 from node.exchange import rejects
 from node.exchange.commands import PlaceOrder, RaiseRules

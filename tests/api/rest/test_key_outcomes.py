@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 import trio
 
-from api.errors import TOO_MANY_REQUESTS, ApiError
+from api.base.errors import TOO_MANY_REQUESTS, ApiError
 from api.rest.route import Call
 from consensus.errors import OutcomeUnknown, Overloaded
 from node.exchange.codec import encode_command

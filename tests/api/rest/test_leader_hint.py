@@ -5,7 +5,7 @@ from typing import Any
 import trio
 import trio.testing
 
-from api.leader import ELECTION_S, Leadership
+from api.context.leader import ELECTION_S, Leadership
 from consensus.errors import NotLeader
 from consensus.ports import Member
 

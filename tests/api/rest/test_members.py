@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import trio
 
-from api.monitoring.history_copies import removal_problem
-from api.ports import MemberHistory
+from api.base.ports import MemberHistory
+from api.context.monitoring.history_copies import removal_problem
 from consensus.errors import ChangeUncertain
 from consensus.ports import RemoveMember
 from node.exchange.types import Role

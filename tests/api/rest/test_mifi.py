@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from api.render.qifi import local_time
+from api.operations.responses.qifi import local_time
 from tests.api.diff.market import Traders, newest_exchange
 from tests.api.exchange import COPPER, client
 

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 import trio
 
-from api.limits import chunking
-from api.queries import merged_pages, pagination
-from api.queries import state as queries_state
-from api.render import objects as render
-from api.schemas.trading import INT64_MAX, PageQuery
+from api.access.limits import chunking
+from api.base.schemas.trading import INT64_MAX, PageQuery
+from api.operations.queries import merged_pages, pagination
+from api.operations.queries import state as queries_state
+from api.operations.responses import objects as render
 from node.exchange.funds.ledger import Account
 from node.exchange.machine import Machine
 from node.views.tape import Fill, Tape

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from node.backup import scheduler
 from node.backup.archive import BackupError, open_archive
 from node.backup.identity import exchange_of

@@ -9,8 +9,8 @@ import httpx
 import pytest
 import trio
 
-from api.http.unavailable import serve_unavailable
-from api.monitoring import health
+from api.context.monitoring import health
+from api.transport.http.unavailable import serve_unavailable
 from consensus.ports import Install, ReplicaStatus
 from tests.api.exchange import Node, client
 

@@ -12,7 +12,7 @@ import pytest
 import trio
 from playwright.sync_api import expect
 
-from api.http.unavailable import serve_unavailable
+from api.transport.http.unavailable import serve_unavailable
 from tests.api.web.conftest import COPPER, PASSWORD, Market, OpenPage, call, order, set_copper_price
 from tests.api.web.test_trading import go
 

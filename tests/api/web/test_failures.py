@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
-from api.errors import removed
-from api.schemas.encoding import encode
+from api.base.errors import removed
+from api.base.schemas.encoding import encode
 from tests.api.web.conftest import COPPER, Market, OpenPage, call
 
 pytestmark = pytest.mark.integration

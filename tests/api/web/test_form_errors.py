@@ -7,8 +7,8 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from api.errors import Forbidden
-from api.schemas.encoding import encode
+from api.base.errors import Forbidden
+from api.base.schemas.encoding import encode
 from tests.api.web.conftest import COPPER, PASSWORD, call
 from tests.api.web.terminal import market as market
 from tests.api.web.test_acting_once import SCRIPT

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from api.errors import SERVICE_UNAVAILABLE, ApiError
+from api.base.errors import SERVICE_UNAVAILABLE, ApiError
 from tests.api.web.conftest import COPPER, TIMEOUT_MS, Market, OpenPage, call, order, page_opener, set_copper_price
 from tests.api.web.terminal import MEAL
 from tests.api.web.terminal import market as market

@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 
 from node.ops.local.cluster import LocalCluster
 from node.ops.local.ports import free_ports
-from tests.api.identity.test_mail import Mailbox
+from tests.api.access.identity.test_mail import Mailbox
 from tests.api.web.conftest import PASSWORD, Market, call, page_opener
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

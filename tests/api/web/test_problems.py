@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
-from api.monitoring.problems import KINDS
+from api.context.monitoring.problems import KINDS
 
 pytestmark = pytest.mark.integration
 

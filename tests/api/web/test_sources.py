@@ -11,7 +11,7 @@ import pytest
 
 from api import rest
 from api.rest.pages import DIST
-from api.spec.openapi import rest_document, socket_document
+from api.server.spec.openapi import rest_document, socket_document
 from node.terms import products
 from tests.api.web.conftest import WEB, skip_or_fail
 

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.backend.values import AccountChange, Contract, PositionChange
-from api.render import fields
+from api.operations.responses import fields
+from api.socket_backend.values import AccountChange, Contract, PositionChange
 from api.ws import codec
 from api.ws.private_events import message
 from node.exchange.queries import AccountFigures, Lots

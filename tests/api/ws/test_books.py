@@ -11,8 +11,8 @@ import pytest
 import trio
 import trio.testing
 
-from api.render import book
-from api.sockets import connection
+from api.operations.responses import book
+from api.transport.sockets import connection
 from api.ws import subscriptions
 from node.exchange.commands import PlaceOrder
 from tests.api.client.real import until
@@ -245,7 +245,7 @@ async def test_a_former_leader_sends_no_delta_after_one_that_it_skipped(node, mo
     opened = trio.Event()
     alice, account = await node.add_trader("alice")
     deferred = []
-    monkeypatch.setattr("api.sockets.direct.defer", deferred.append)
+    monkeypatch.setattr("api.transport.sockets.direct.defer", deferred.append)
     async with Trader.connect(node, alice) as reader:
         await reader.ask(type="subscribe", channels=["orderbook"], instruments=[COPPER])
         await reader.next("orderbook")

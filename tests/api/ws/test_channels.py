@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 import trio
 
-from api.sockets import klines
+from api.transport.sockets import klines
 from api.ws import subscriptions
 from node.exchange.commands import (
     AdvanceClock,

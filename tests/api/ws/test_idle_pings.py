@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import trio
 import trio.testing
 
-from api.leader import WAITING_MAX, Leadership
+from api.context.leader import WAITING_MAX, Leadership
 from api.ws import idle_pings
 
 
@@ -41,7 +41,7 @@ async def test_a_limited_number_of_questions_wait_for_the_election(nursery):
 def test_the_age_of_a_leader_counts_from_its_election(monkeypatch):
     listeners = []
     clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
-    monkeypatch.setattr("api.leader.time", clock)
+    monkeypatch.setattr("api.context.leader.time", clock)
     status = SimpleNamespace(role="candidate", leader=None, term=6)
     leadership = Leadership("n2", SimpleNamespace(status=lambda: status, add_role_listener=listeners.append))
     for leader, term, age_s in [("n1", 7, 0), (None, 7, 1), ("n1", 7, 2), (None, 8, 3), ("n1", 8, 0)]:

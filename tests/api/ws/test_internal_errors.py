@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from api.backend.local import LocalBackend
-from api.backend.queries import ClientQuery
-from api.commands.results import ResultBuilder
-from api.errors import INTERNAL_ERROR, OVERLOADED
+from api.base.errors import INTERNAL_ERROR, OVERLOADED
+from api.operations.commands.results import ResultBuilder
+from api.socket_backend.local import LocalBackend
+from api.socket_backend.queries import ClientQuery
 from api.ws import pipeline
 from consensus.errors import Overloaded
 from tests.api.exchange import Node, order

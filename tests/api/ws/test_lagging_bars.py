@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from api.backend.queries import BarsAreBehind, MarketSnapshotOf, OpenBar, TradingDay
-from api.sockets.klines import Klines
+from api.socket_backend.queries import BarsAreBehind, MarketSnapshotOf, OpenBar, TradingDay
+from api.transport.sockets.klines import Klines
 from api.ws.channels import BarFeed
 from node.views.candles import DAY, Bar
 

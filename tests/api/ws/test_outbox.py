@@ -12,8 +12,8 @@ from unittest import mock
 import pytest
 import trio
 
-from api.sockets.cork import CORK
-from api.sockets.outbox import HELD_BYTES_MAX, LARGE_BYTES_MAX, WRITE_MAX, Outbox
+from api.transport.sockets.cork import CORK
+from api.transport.sockets.outbox import HELD_BYTES_MAX, LARGE_BYTES_MAX, WRITE_MAX, Outbox
 
 MESSAGE = random.Random(1).randbytes(4_000_000)  # larger than the kernel's buffer
 

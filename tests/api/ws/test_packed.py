@@ -13,13 +13,13 @@ import msgspec
 import pytest
 import trio
 
-from api.backend.publishing import private, saved_orders
-from api.backend.replies import OrderResponse
-from api.backend.values import Contract, OrderChange, PrivateEvents, TradeSide
-from api.errors import DISK_FULL
-from api.render.objects import OrderView
-from api.schemas.encoding import encode
-from api.workers import pool as workers_pool
+from api.base.errors import DISK_FULL
+from api.base.schemas.encoding import encode
+from api.operations.responses.objects import OrderView
+from api.server.workers import pool as workers_pool
+from api.socket_backend.publishing import private, saved_orders
+from api.socket_backend.replies import OrderResponse
+from api.socket_backend.values import Contract, OrderChange, PrivateEvents, TradeSide
 from api.ws import codec, messages, pipeline
 from api.ws.json_events import to_json_array
 from api.ws.packing import packed_replies

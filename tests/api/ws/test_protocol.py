@@ -8,8 +8,8 @@ from typing import get_args
 
 import msgspec
 
-from api.render import book
-from api.spec.openapi import socket_document
+from api.operations.responses import book
+from api.server.spec.openapi import socket_document
 from api.ws import document, messages, requests
 
 

@@ -13,12 +13,12 @@ from typing import Any, get_type_hints
 import pytest
 from msgspec.structs import replace
 
-from api.backend import plain_commands, records
-from api.backend.local import LocalBackend
-from api.backend.requests import OrderRow
-from api.errors import DISK_FULL
-from api.limits.rate import Bucket
-from api.schemas.trading import Text
+from api.access.limits.rate import Bucket
+from api.base.errors import DISK_FULL
+from api.base.schemas.trading import Text
+from api.socket_backend import plain_commands, records
+from api.socket_backend.local import LocalBackend
+from api.socket_backend.requests import OrderRow
 from api.ws import codec, document, pipeline, reading
 from consensus.errors import Overloaded
 from consensus.replica import Replica

@@ -14,11 +14,11 @@ from websockets.exceptions import ConnectionClosed
 from websockets.frames import Close, Frame, Opcode
 from websockets.trio.client import connect
 
-from api.backend import handlers
-from api.backend.requests import QueryAccount
-from api.leader import Leadership
-from api.sockets import connection
-from api.sockets.outbox import BaseOutbox
+from api.context.leader import Leadership
+from api.socket_backend import handlers
+from api.socket_backend.requests import QueryAccount
+from api.transport.sockets import connection
+from api.transport.sockets.outbox import BaseOutbox
 from api.ws import dispatch, pipeline, session
 from node.exchange.commands import RevokeTokens
 from tests.api.client.websocket.test_outcomes import until

@@ -15,11 +15,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from websockets.frames import Frame, Opcode
 
-from api.backend.publishing import private
-from api.backend.publishing.hub import Hub
-from api.http import framing
-from api.queries import state as queries_state
-from api.sockets.encoding import Update
+from api.base.frame_encoding import Update
+from api.operations.queries import state as queries_state
+from api.server.http_servers import framing
+from api.socket_backend.publishing import private
+from api.socket_backend.publishing.hub import Hub
 from api.ws import private_events, session
 from api.ws.private_events import to_broadcast
 from consensus.loop import scheduler

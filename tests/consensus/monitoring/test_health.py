@@ -7,7 +7,7 @@ from math import inf
 
 import pytest
 
-from api.monitoring.health import quorum_in_words
+from api.context.monitoring.health import quorum_in_words
 from chaos.sim.clock import virtual_time
 from consensus.errors import ChangeRefused, ConsensusError, OutcomeUnknown, Overloaded
 from consensus.monitoring.failing_writes import FailingWrites

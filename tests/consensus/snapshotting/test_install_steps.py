@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from api.monitoring.health import member_fault
+from api.context.monitoring.health import member_fault
 from chaos.sim.clock import virtual_time
 from chaos.sim.node import SimNode
 from consensus.network import wire

@@ -8,7 +8,7 @@ import pytest
 import trio
 from msgspec import structs
 
-from api.backend.publishing import hub
+from api.socket_backend.publishing import hub
 from node.backup import divergence, live_comparison
 from node.backup.identity import exchange_of, local_exchange, renewal
 from node.backup.owners import choose

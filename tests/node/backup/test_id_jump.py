@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from api.identity.names import Names
-from api.queries.all_accounts import AccountScanner
+from api.access.identity.names import Names
+from api.operations.queries.all_accounts import AccountScanner
 from node.backup.id_jump import IdJump, skip_ids
 from node.backup.rebuild import rebuild
 from node.backup.restore import Options, into_directory

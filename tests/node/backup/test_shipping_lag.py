@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from api.limits.defaults import METRICS_S
+from api.access.limits.defaults import METRICS_S
 from node.backup.shipping_lag import ShippingLag
 from node.cli.console.backups_line import backups_line
 from node.host.status.cluster_status import StatusPoller

@@ -6,7 +6,7 @@ import shutil
 import pytest
 from msgspec import structs
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from node.backup import store_watch
 from node.backup.archive import BackupError
 from node.backup.store_watch import OTHER_FILE_SYSTEM, VANISHED, LogGap, SeenBackups

@@ -50,7 +50,7 @@ def test_random_streams_never_raise_or_break_an_invariant(seed: int, request: py
 
 def test_the_streams_reach_every_command_and_every_event(monkeypatch: pytest.MonkeyPatch) -> None:
     """Fuzzing would prove nothing if all commands were rejected."""
-    monkeypatch.setattr("node.exchange.contracts.change_steps.STEPS_PER_COMMAND", 20)
+    monkeypatch.setattr("node.exchange.contracts.term_changes.STEPS_PER_COMMAND", 20)
     told: Counter[str] = Counter()
     accepted: Counter[str] = Counter()
     count = 0

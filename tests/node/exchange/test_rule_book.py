@@ -10,7 +10,7 @@ RULES = ROOT / "node/exchange/RULES.md"
 ROOMS = ("api", "chaos", "node", "tests")
 WITHOUT_SCENARIO = {
     "contest-results",  # rules that decide no order's outcome, and where they are tested instead
-    "changes-in-steps",  # test_change_steps.py
+    "changes-in-steps",  # test_term_changes.py
     "confirmations",  # tests/api/rest/admin/test_confirmations.py
     "generated-market",  # tests/api/rest/admin/test_generator.py
     "history-import",  # test_history_import.py

@@ -17,7 +17,7 @@ import pyarrow.parquet as pq
 import pytest
 import trio
 
-from api.ports import QueryLimits, QueryOutput, QueryRefused
+from api.base.ports import QueryLimits, QueryOutput, QueryRefused
 from node.backup.tables import ArchivePart
 from node.cli import main
 from node.exchange.machine import Machine

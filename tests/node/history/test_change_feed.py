@@ -11,10 +11,10 @@ import pytest
 import trio
 import trio.testing
 
-from api import change_ports
-from api.change_ports import ChangeQuery, ChangesMissing, ChangesPruned, CursorDiverged
-from api.ports import Requester
-from api.spec.changes import Change
+from api.base import change_ports
+from api.base.change_ports import ChangeQuery, ChangesMissing, ChangesPruned, CursorDiverged
+from api.base.ports import Requester
+from api.server.spec.changes import Change
 from chaos.checkers.change_oracle import ChangeOracle, difference
 from node.exchange import codec, commands
 from node.exchange.machine import Machine

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import trio
 
-from api.ports import QueryLimits, QueryRefused, Requester
+from api.base.ports import QueryLimits, QueryRefused, Requester
 from node.exchange.machine import Machine
 from node.history.query_pool import QueryPool, QueryProcess
 from node.history.store import History

@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from api.ports import QueryRefused, Requester
+from api.base.ports import QueryRefused, Requester
 from node.history import query_queue
 from node.history.query_queue import WAIT_S, QueryQueue
 from node.history.query_quota import QuerySlots

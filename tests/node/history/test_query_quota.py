@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from api.ports import QueryRefused, Requester
+from api.base.ports import QueryRefused, Requester
 from node.history.query_quota import PAUSE_S, QuerySlots
 
 

@@ -14,7 +14,7 @@ import msgspec
 import pytest
 import trio
 
-from api.identity import node_tokens
+from api.access.identity import node_tokens
 from consensus.ports import Member
 from node.exchange.machine import Machine
 from node.exchange.types import Role

@@ -489,7 +489,7 @@ def test_a_column_of_a_later_level_is_not_written_before_it(monkeypatch: pytest.
 
 
 def test_every_step_of_a_correction_names_who_requested_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.exchange.contracts.change_steps.STEPS_PER_COMMAND", 1)
+    monkeypatch.setattr("node.exchange.contracts.term_changes.STEPS_PER_COMMAND", 1)
     exchange = Driver(copper())
     day = exchange.begin_day()
     for direction in (1, -1):

@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 import trio
 
-from api import supervisor
-from api.backend.disconnects import SessionRegistry
+from api.access.identity.mail import Mailer
+from api.context import supervisor
+from api.context.supervisor import Supervisor
 from api.diff.market_data.main_contracts import MainContractTracker
 from api.diff.peek_reader import PeekReader
 from api.diff.push_scheduler import PushScheduler
-from api.identity import login_watch
-from api.identity.mail import Mailer
+from api.server.workers.pool import WorkerPool
+from api.services import login_watch
 from api.shm.publisher import Publisher
-from api.sockets.fanout import Fanout
-from api.sockets.klines import Klines
-from api.supervisor import Supervisor
-from api.workers.pool import WorkerPool
+from api.socket_backend.disconnects import SessionRegistry
+from api.transport.sockets.fanout import Fanout
+from api.transport.sockets.klines import Klines
 from consensus.errors import Fatal
 from node.backup.log_shipping import LogShipper
 from node.backup.scheduler import BackupScheduler

@@ -10,7 +10,7 @@ from string import Formatter
 import pytest
 
 import node.exchange
-from api.errors import Refused
+from api.base.errors import Refused
 from node.exchange import rejects
 from node.exchange.commands import PlaceOrder
 from node.exchange.levels import rules_upgrade

@@ -1,11 +1,11 @@
-/** CSV export, and helpers for tables that the server reads (api/tables). */
+/** CSV export, and helpers for tables that the server reads (api/operations/tables). */
 import type { TableProblem } from './api'
 import { save } from './session'
 import { language, t } from './words'
 
 const FORMULA = /^"*(\s*[=+\-@＝＋－＠]|[\t\r])/
 
-/** Put a quote before text that a spreadsheet would run, also after a semicolon, as api/tables/writer.py does. */
+/** Put a quote before text that a spreadsheet would run, also after a semicolon, as the server's CSV files do. */
 const escapeFormulas = (text: string): string =>
   text
     .split(';')

@@ -9,10 +9,10 @@ import msgspec
 
 from node.exchange.codec import as_row
 from node.exchange.commands import InstrumentTerms
-from node.exchange.contracts.change_state import RunningChange
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.product_changes import ProductChanges
 from node.exchange.contracts.schedule import Schedule
+from node.exchange.contracts.term_change_state import RunningChange
 from node.exchange.snapshots.rows.section import Rows, Section, collection
 from node.exchange.snapshots.snapshot_layouts import (
     CALENDAR,

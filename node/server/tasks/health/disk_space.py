@@ -16,7 +16,7 @@ from typing import Final, Protocol
 
 import trio
 
-from api.ports import DiskLevel, DiskSpace, MemberRules
+from api.base.ports import DiskLevel, DiskSpace, MemberRules
 from consensus.errors import ConsensusError
 from consensus.leadership.successors import Fault, KnownFaults, Successor
 from consensus.loop.ticks import next_tick

@@ -16,7 +16,7 @@ from typing import Final
 
 import trio
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from consensus.errors import ConsensusError
 from consensus.leadership.successors import Fault
 from consensus.loop.ticks import next_tick

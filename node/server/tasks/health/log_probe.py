@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from api.monitoring.problems import report
+from api.context.monitoring.problems import report
 from consensus.log.recovery import LOG_DIRECTORY
 from consensus.loop.ticks import next_tick
 from qaexchange.bodies.admin.cluster import Problem

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from consensus.leadership.successors import DISK_FAULTS, Fault, KnownFaults
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import trio
 
-from api.ports import MemberHistory, MemberRules
+from api.base.ports import MemberHistory, MemberRules
 from consensus.ports import Member
 from node.exchange.levels import rules
 from node.host.runtime import lazy_import

@@ -14,7 +14,7 @@ from typing import Final, Literal, NamedTuple
 
 import trio
 
-from api.monitoring.problems import report
+from api.context.monitoring.problems import report
 from consensus.loop.ticks import next_tick
 from consensus.ports import ReplicaStatus
 from node.host.config.loader import ClusterConfig, NodeConfig

@@ -19,8 +19,8 @@ from typing import Final, NamedTuple
 import msgspec
 import trio
 
-from api.monitoring.problems import report
-from api.ports import MemberRules
+from api.base.ports import MemberRules
+from api.context.monitoring.problems import report
 from consensus.loop.ticks import next_tick
 from node.backup.stores import S3, fingerprint
 from node.host.config.loader import ClusterConfig

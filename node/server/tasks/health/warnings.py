@@ -1,4 +1,4 @@
-"""Logs a node's list of problems (`api.monitoring.problems`).
+"""Logs a node's list of problems (`api.context.monitoring.problems`).
 
 Each problem is logged when it appears and when it clears. A changed text is logged again, but not at every check,
 because many texts have a number that keeps changing.
@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from api.monitoring import problems
+from api.context.monitoring import problems
 from consensus.ports import ReplicaStatus
 from qaexchange.bodies.admin.cluster import Problem
 

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import asdict, fields, replace
 
-from api.commands.admin import current_terms
-from api.render.admin import term_value
+from api.operations.commands.admin import current_terms
+from api.operations.responses.admin import term_value
 from node.exchange.commands import Terms
 from node.exchange.contracts.instruments import Instrument, Venue
 from node.exchange.contracts.listing import ENDED

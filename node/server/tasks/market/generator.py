@@ -24,7 +24,7 @@ import trio
 from msgspec import msgpack
 from msgspec.structs import astuple, replace
 
-from api.errors import ApiError
+from api.base.errors import ApiError
 from consensus.errors import ConsensusError
 from consensus.flow_control.group_commit import Done
 from consensus.loop.ticks import next_tick

@@ -28,7 +28,7 @@ from node.exchange import commands as kinds
 from node.exchange.codec import decode_command, encode_command
 from node.exchange.machine import Machine
 from node.exchange.trading_day import sessions
-from node.server.tasks.market.stepped_changes import SteppedChanges, is_change, prefixes
+from node.server.tasks.market.stepped_term_changes import SteppedChanges, is_change, prefixes
 
 POLL_S: Final = 0.002
 WAIT_SHARE: Final = 2 / 3  # of a command's timeout; it is then proposed anyway, and the rest is for its commit

@@ -18,7 +18,7 @@ from typing import Final
 import trio
 from msgspec.structs import replace
 
-from api.schemas.live import SILENCE_S, PlayLive
+from api.base.schemas.live import SILENCE_S, PlayLive
 from consensus.errors import ConsensusError
 from consensus.loop.ticks import next_tick
 from node.exchange import rejects
@@ -67,7 +67,7 @@ class _Feed:
 
 
 class LivePrices:
-    """Implements `api.ports.LivePort`. Keep `run` running in a task."""
+    """Implements `api.base.ports.LivePort`. Keep `run` running in a task."""
 
     def __init__(
         self,

@@ -17,7 +17,7 @@ from typing import Any, Final
 import trio
 from msgspec.structs import replace
 
-from api.ports import RecordingRefused
+from api.base.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import rejects
 from node.exchange.admin import contest_market
@@ -117,7 +117,7 @@ class Pacer:
 
 class Player:
     """The task that plays recorded market data on the leader. The API also uses it to upload and start recordings
-    (`api.ports.PlayerPort`).
+    (`api.base.ports.PlayerPort`).
     """
 
     def __init__(

@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from api.monitoring.problems import report
+from api.context.monitoring.problems import report
 from consensus.loop.ticks import next_tick
 from node.exchange.machine import Machine
 from node.exchange.markets import generator, snapshot_orders

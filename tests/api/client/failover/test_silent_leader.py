@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 import trio
 
-from api.http.leader_proxy import connect, tunnel
+from api.transport.http.leader_proxy import connect, tunnel
 from api.ws.document import PATH as PROTOCOL
 from node.host.security import client_tls
 from node.ops.local.leader_proxy import LocalLeaderProxy

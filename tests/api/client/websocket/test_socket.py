@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import trio
 
-from api.sockets import klines
+from api.transport.sockets import klines
 from consensus.errors import Overloaded
 from node.exchange.commands import Deposit, OpenAccount, PlaceConditional, PlaceOrder, PublishAnnouncement
 from node.exchange.types import Role

@@ -7,7 +7,7 @@ from decimal import Decimal
 import msgspec
 import pytest
 
-from api.schemas import trading as trading_schemas
+from api.base.schemas import trading as trading_schemas
 from qaexchange.models import Cancel, CancelAll, Modify, NewOrder
 from qaexchange.websocket import wire
 from tests.api.client.samples import account_update, frame

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from api.diff.market_data import charts, history
-from api.queries.products import main_contracts
+from api.operations.queries.products import main_contracts
 from node.exchange.trading_day.calendar import day_number, day_of, moment
 from node.exchange.types import Role
 from node.history.archiver import Archiver

@@ -10,7 +10,7 @@ from typing import Any
 import httpx
 import pytest
 
-from api.render.qifi import local_time
+from api.operations.responses.qifi import local_time
 from node.exchange.commands import (
     AdvanceClock,
     HaltMarket,

@@ -9,7 +9,7 @@ import random
 import re
 from decimal import Decimal
 
-from api.render import statement_text
+from api.operations.responses import statement_text
 from node.exchange import commands, queries
 from node.exchange.events import CommandRejected
 from node.exchange.trading_day.calendar import day_number, moment

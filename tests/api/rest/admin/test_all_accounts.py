@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 import trio
 
-from api.queries.all_accounts import AccountScanner
-from api.schemas.trading import ListQuery
+from api.base.schemas.trading import ListQuery
+from api.operations.queries.all_accounts import AccountScanner
 from node.exchange.commands import Deposit, OpenAccount, PlaceOrder, RegisterUser, Withdraw
 from node.exchange.funds.ledger import Account
 from node.exchange.types import Role

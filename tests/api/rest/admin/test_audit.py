@@ -7,8 +7,8 @@ import random
 import msgspec
 import pytest
 
-from api.render import audit
-from api.schemas.encoding import encode
+from api.base.schemas.encoding import encode
+from api.operations.responses import audit
 from node.exchange import commands, rejects
 from node.exchange.events import CommandRejected
 from node.exchange.levels.rules import NEWEST

@@ -24,7 +24,7 @@ from node.exchange.events import CommandRejected, OrderCancelled
 from node.exchange.funds.risk_monitor import level_of
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus, RiskLevel, Role
-from node.server.tasks.market.stepped_changes import is_change
+from node.server.tasks.market.stepped_term_changes import is_change
 from tests.api.exchange import COPPER, YUAN, client, exchange
 from tests.api.rest.admin.test_previews import data
 from tests.node.exchange.driver import copper

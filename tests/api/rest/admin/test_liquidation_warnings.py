@@ -7,7 +7,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from api.settings import Bank
+from api.base.settings import Bank
 from node.exchange import commands
 from node.exchange.types import InstrumentStatus
 from tests.api.exchange import COPPER, client, exchange
@@ -128,7 +128,7 @@ async def test_new_limits_of_a_month_that_may_reopen_warn(node, office, is_close
 
 
 async def test_terms_that_keep_the_margins_scan_no_accounts(office, monkeypatch):
-    monkeypatch.delattr("api.queries.all_accounts.AccountScanner.scan")
+    monkeypatch.delattr("api.operations.queries.all_accounts.AccountScanner.scan")
     assert not await warning(office.put(TERMS, json={"volume_max": 77}))
 
 

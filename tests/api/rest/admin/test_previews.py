@@ -7,7 +7,7 @@ from decimal import Decimal
 import pytest
 import trio
 
-from api.queries import all_accounts
+from api.operations.queries import all_accounts
 from node.exchange.commands import AdvanceClock, PlaceOrder, RaiseRules, SettleDay
 from node.exchange.levels.rules import LEVELS
 from node.exchange.types import Role

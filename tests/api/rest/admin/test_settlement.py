@@ -207,6 +207,8 @@ async def test_an_expired_position_is_a_close_in_the_trades_and_the_statement(
         assert counted["total_profit"] == 3_000
         assert [(row["long_change"], row["short_change"]) for row in counted["by_instrument"]] == [(0, 0)]
         node.machine.accounts[hers].statements.clear()  # as after eviction
-        monkeypatch.setattr("api.queries.history_lists.statements", lambda _: [AccountSettled(hers, day + 1, *[0] * 9)])
-        monkeypatch.setattr("api.queries.history_lists.RECENT_STATEMENTS_KEPT", 1)
+        monkeypatch.setattr(
+            "api.operations.queries.history_lists.statements", lambda _: [AccountSettled(hers, day + 1, *[0] * 9)]
+        )
+        monkeypatch.setattr("api.operations.queries.history_lists.RECENT_STATEMENTS_KEPT", 1)
         assert await data_of(http, f"/api/account/{hers}/statement/{day}") == statement

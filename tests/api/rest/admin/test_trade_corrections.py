@@ -7,11 +7,11 @@ from unittest import mock
 import msgspec
 import pytest
 
-from api.limits import chunking
-from api.ports import QueryRefused
-from api.queries import flow_values, history_lists
+from api.access.limits import chunking
+from api.base.ports import QueryRefused
+from api.base.schemas.trade_corrections import BustTrade as BustBody
+from api.operations.queries import flow_values, history_lists
 from api.rest.admin import trade_corrections
-from api.schemas.trade_corrections import BustTrade as BustBody
 from node.exchange import invariants
 from node.exchange.commands import AdvanceClock, CoverDebt, Deposit, PlaceOrder, SetFund, SettleDay
 from node.exchange.types import Role

@@ -10,10 +10,10 @@ import msgspec
 import pytest
 
 from api import rest
-from api.identity.permissions import ROLE_NAMES, permissions_of
-from api.render.objects import account_body, order_body
+from api.access.identity.permissions import ROLE_NAMES, permissions_of
+from api.base.schemas.encoding import encode
+from api.operations.responses.objects import account_body, order_body
 from api.rest.route import Access, Route
-from api.schemas.encoding import encode
 from node.exchange.commands import OpenAccount, RegisterUser
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, PASSWORD, PASSWORD_HASH, Node, client, conditional, order

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from api import rest
-from api.identity.permissions import permissions_of
+from api.access.identity.permissions import permissions_of
 from api.rest.route import Access
 from node.exchange.types import Role
 from tests.api.exchange import COPPER, Node, client, conditional, order
@@ -80,7 +80,7 @@ NAMING_NOBODY = {
     "/api/data/changes",  # tests/api/rest/test_changes.py
     "/api/market/playback",
     "/api/market/session", "/health/caught-up", "/assets/<asset>", "/api/limits", "/api/order/read-table",
-    # these affect only the caller: tests/api/identity/test_api_keys.py
+    # these affect only the caller: tests/api/access/identity/test_api_keys.py
     "/api/auth/email", "/api/auth/second-factor", "/api/auth/second-factor/confirm", "/api/auth/second-factor/end",
     "/api/auth/sessions", "/api/auth/sessions/<session_id>", "/api/auth/keys", "/api/auth/keys/<key_id>",
     # only entrants and organisers see a contest: tests/api/rest/trading/test_contests.py

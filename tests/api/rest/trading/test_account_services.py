@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from api.settings import Bank
+from api.base.settings import Bank
 from node.exchange.commands import SetInstrumentStatus
 from node.exchange.types import InstrumentStatus
 from tests.api.exchange import COPPER, client, exchange, order

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from api.queries import shared_standings
-from node.exchange.admin import contest_halts
+from api.context import shared_standings
+from node.exchange.admin import contest_suspensions
 from node.exchange.commands import AdvanceClock, PlaceOrder, PlaySnapshot, SetSettlementPrices, SettleDay, StartPlayback
 from node.exchange.types import InstrumentStatus, Role
 from tests.api.exchange import COPPER, PASSWORD, Node, client
@@ -190,14 +190,14 @@ async def test_a_recording_pauses_before_the_halt(node: Node, root: str, monkeyp
     await ask(node, root, "POST", f"{CUP}/open")
     await ask(node, root, "POST", f"{CUP}/pause", 409, round=1)
     assert node.machine.playback.running
-    halt_market = contest_halts.halt_market
+    halt_market = contest_suspensions.halt_market
     running = []
 
     def observed(state, contest, events):
         running.append(state.playback.running)
         halt_market(state, contest, events)
 
-    monkeypatch.setattr(contest_halts, "halt_market", observed)
+    monkeypatch.setattr(contest_suspensions, "halt_market", observed)
     await ask(node, root, "POST", f"{CUP}/pause")
     assert running == [False]
 

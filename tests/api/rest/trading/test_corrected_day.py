@@ -2,7 +2,7 @@
 
 import pytest
 
-from api.queries.flow_values import CorrectedDay, _newest_wrong
+from api.operations.queries.flow_values import CorrectedDay, _newest_wrong
 
 # At entry 10, the account `mistaken` trades one lot of 10 tonnes at 3,100 instead of 3,000. Entry 20 busts that.
 FILL = {"log_index": 10, "seq": 0, "bust_index": 20, "bust_seq": 0, "price": 3_100, "volume": 1, "fee": 7}

@@ -15,10 +15,10 @@ import pytest
 import trio
 import trio.testing
 
-from api.backend import handlers
-from api.ports import QueryRefused, Requester
-from api.queries import evicted_orders, pagination, whole_lists
-from api.workers import pool as workers_pool
+from api.base.ports import QueryRefused, Requester
+from api.operations.queries import evicted_orders, pagination, whole_lists
+from api.server.workers import pool as workers_pool
+from api.socket_backend import handlers
 from api.ws import pipeline
 from node.exchange import types
 from node.exchange.commands import (

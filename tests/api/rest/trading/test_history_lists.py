@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from api.ports import Requester
-from api.queries.history_pages import text
+from api.base.ports import Requester
+from api.operations.queries.history_pages import text
 from node.exchange.execution import matching
 from node.exchange.types import Role
 from storage.queries.sql import validate_sql

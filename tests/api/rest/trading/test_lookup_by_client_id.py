@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from api.errors import ApiError
-from api.queries import state as queries_state
+from api.base.errors import ApiError
+from api.operations.queries import state as queries_state
 from node.exchange import commands, rejects
 from tests.node.exchange.driver import BUY, IOC, Driver, copper
 

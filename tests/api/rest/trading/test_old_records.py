@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from api.queries import history_lists
-from api.render import objects as render
+from api.operations.queries import history_lists
+from api.operations.responses import objects as render
 from node.exchange.commands import AdvanceClock, DelistInstrument, Deposit, SetSettlementPrices, SettleDay
 from node.exchange.trading_day import mark_to_market
 from node.exchange.types import Role

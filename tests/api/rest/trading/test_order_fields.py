@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.schemas import trading as trading_schemas
+from api.base.schemas import trading as trading_schemas
 from qaexchange import NewOrder
 from qaexchange.codec import JSON
 from qaexchange.websocket import packing

@@ -10,9 +10,9 @@ import msgspec
 import pytest
 import trio
 
-from api.limits import chunking
-from api.render import qifi
-from api.schemas import encoding
+from api.access.limits import chunking
+from api.base.schemas import encoding
+from api.operations.responses import qifi
 from node.exchange import commands
 from node.views.tape import Tape
 from tests.node.exchange.driver import BUY, CLOSE, CLOSETODAY, SELL, YUAN, Driver, copper, index_future

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from api.render import objects as render
+from api.operations.responses import objects as render
 from node.exchange.commands import PlaceOrder, SetSchedule
 from node.exchange.types import Offset, Role
 from tests.api.diff.test_accounts import settle

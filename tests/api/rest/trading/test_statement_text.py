@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from api.render import objects as render
+from api.operations.responses import objects as render
 from node.exchange.commands import Deposit, PlaceOrder, SetSchedule, modification
 from node.exchange.types import POSITION_LOTS_MAX, MarginRule, Offset, Role
 from tests.api.diff.test_accounts import settle
@@ -150,7 +150,7 @@ async def test_a_preview_of_the_settlement_follows_the_schedule(node, office):
 
 
 async def test_a_long_table_is_cut_and_says_so(node, office, monkeypatch):
-    monkeypatch.setattr("api.render.statement_text.ROWS_MAX", 2)
+    monkeypatch.setattr("api.operations.responses.statement_text.ROWS_MAX", 2)
     _, second, _ = await two_days(node, office)
     await settle(node, 7_060)
     text = await text_of(office, second)

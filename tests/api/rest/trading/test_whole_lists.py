@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 
-from api.queries import evicted_trades
-from api.render import qifi
+from api.operations.queries import evicted_trades
+from api.operations.responses import qifi
 from node.exchange import types
 from node.exchange.commands import CancelOrder, Deposit, OpenAccount, PlaceOrder, RaiseRules
 from node.exchange.events import OrderAccepted, TradeExecuted

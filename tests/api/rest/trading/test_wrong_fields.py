@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from api.errors import Malformed
-from api.schemas.trading import BodyReader, SubmitOrder
+from api.base.errors import Malformed
+from api.base.schemas.trading import BodyReader, SubmitOrder
 
 ORDER = {"account_id": "ACC_00000001", "instrument_id": "cu", "direction": "BUY", "offset": "OPEN", "volume": 1}
 

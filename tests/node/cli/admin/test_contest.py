@@ -11,7 +11,7 @@ from pathlib import Path
 import bcrypt
 import pytest
 
-from api.tables.roster import read_roster
+from api.operations.tables.roster import read_roster
 from node.cli.admin import contest
 from tests.api.conftest import node  # noqa: F401 (a fixture)
 from tests.node.cli.admin.test_correct import admin  # noqa: F401 (a fixture)

@@ -2,8 +2,8 @@
 
 import json
 
+from tests.api.access.identity.test_manage_keys import back_end
 from tests.api.conftest import node  # noqa: F401 (a fixture)
-from tests.api.identity.test_manage_keys import back_end
 from tests.node.cli.test_client_commands import typed  # noqa: F401 (a fixture)
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from api.queries import risk_warnings
+from api.operations.queries import risk_warnings
 from node.exchange.types import Role
 from node.host.config.loader import load_config
 from node.host.errors import ConfigError

@@ -14,7 +14,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from api.monitoring import problems
+from api.context.monitoring import problems
 from node.cli import main
 from node.exchange.levels.rules import LEVELS
 from node.host import open_files

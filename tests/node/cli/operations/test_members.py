@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from api.ports import MemberHistory
+from api.base.ports import MemberHistory
 from node.cli.cluster import RequestFailed
 from node.cli.operations import members
 from node.host.status.cluster_status import MemberView

@@ -17,7 +17,7 @@ import httpx
 import pytest
 from rich.console import Console
 
-from api import built_pages
+from api.base import built_pages
 from node.cli.console.elections_line import RecentElections
 from node.cli.operations.up import _announce_address, _has_guest_button
 from node.ops.doctor import machine

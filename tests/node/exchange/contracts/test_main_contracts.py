@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.queries.products import main_contracts
+from api.operations.queries.products import main_contracts
 from node.exchange import commands
 from node.exchange.levels.rules import NEWEST
 from node.exchange.machine import Machine

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import pytest
 
-from api.render import statement_text
+from api.operations.responses import statement_text
 from node.exchange import commands, queries
 from node.exchange.machine import Machine
 from node.exchange.types import InstrumentStatus, RiskLevel

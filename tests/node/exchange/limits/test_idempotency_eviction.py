@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from api.queries import state as queries_state
+from api.operations.queries import state as queries_state
 from node.exchange import commands, rejects
 from node.exchange.codec import encode_command
 from node.exchange.events import OrderAccepted, RequestRepeated

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from api.backend.publishing.private import PrivateStreams
-from api.backend.values import OrderChange, PrivateEvents
+from api.socket_backend.publishing.private import PrivateStreams
+from api.socket_backend.values import OrderChange, PrivateEvents
 from node.exchange import commands, rejects
 from node.exchange.codec import encode_command
 from node.exchange.events import AccountOpened, CommandRejected, ConditionalPlaced, Event, OrderAccepted

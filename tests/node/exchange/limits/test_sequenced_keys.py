@@ -8,8 +8,8 @@ from collections import Counter
 import msgspec
 import pytest
 
-from api.errors import Refused
-from api.queries.state import by_client_id
+from api.base.errors import Refused
+from api.operations.queries.state import by_client_id
 from node.exchange import codec, commands, invariants, rejects
 from node.exchange.events import CommandRejected, Event, OrderAccepted, RequestRepeated
 from node.exchange.execution.direct_orders import DirectOrders

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from api import errors
+from api.base import errors
 from node.exchange import codec, commands, invariants, rejects
 from node.exchange.commands import CancelAll, CancelOrder, Command, ModifyOrder, PlaceOrder, Withdraw
 from node.exchange.events import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from api.render.objects import conditional_body
+from api.operations.responses.objects import conditional_body
 from node.exchange import commands
 from node.exchange.stops import brackets
 from node.exchange.stops.conditionals import CLOSEALL

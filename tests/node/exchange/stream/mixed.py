@@ -32,7 +32,7 @@ ADVANCE = [codec.encode_command(commands.AdvanceClock())]
 # Limits on the work of one command. None of these modules is compiled.
 SMALL_BUDGETS = {
     "funds.unmatched.RETRIES_PER_SECOND": 1,
-    "contracts.change_steps.STEPS_PER_COMMAND": 5,
+    "contracts.term_changes.STEPS_PER_COMMAND": 5,
     "trading_day.market_halt.STEPS_PER_COMMAND": 3,
     "trading_day.market_opening.STEPS_PER_COMMAND": 2,
     "admin.contest_progress.STEPS_PER_COMMAND": 3,

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from api.render import objects as render
+from api.operations.responses import objects as render
 from node.exchange import codec, commands, invariants, queries, rejects
 from node.exchange.events import (
     AccountSettled,

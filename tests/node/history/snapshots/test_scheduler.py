@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from api.backend.publishing.hub import Hub
+from api.socket_backend.publishing.hub import Hub
 from benchmarks.workloads import entries, synth
 from consensus.errors import SnapshotFailed
 from node.exchange.machine import Machine

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from api.backend.publishing.hub import Hub
+from api.socket_backend.publishing.hub import Hub
 from node.exchange.machine import Machine
 from node.history.snapshots import views as snapshots_views
 from node.history.snapshots.views import ViewsError

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 from rich.console import Console
 
-from api.monitoring import problems
+from api.context.monitoring import problems
 from node.cli.console.cluster_table import cluster_table, live_panel, plain_line, status_panel
 from node.cli.operations.up import PlainScreen
 from node.host.config.loader import Address, NodeConfig

@@ -6,7 +6,7 @@ import time
 import msgspec
 import pytest
 
-from api.monitoring.elections import Elections
+from api.context.monitoring.elections import Elections
 from node.cli import main
 from node.cli.operations import status
 from node.host.config import default as config_default

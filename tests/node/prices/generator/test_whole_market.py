@@ -13,7 +13,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from api.queries.products import main_contracts
+from api.operations.queries.products import main_contracts
 from consensus.errors import ConsensusError
 from consensus.ports import Receipt
 from node.exchange import commands, invariants

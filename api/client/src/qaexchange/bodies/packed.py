@@ -19,7 +19,7 @@ from qaexchange.bodies.receipts import Receipt
 UNITS_PER_ONE: Final = 10_000  # prices and money are integers that count in steps of 0.0001
 REQUEST_GROUPS_MAX: Final = 1_000
 
-# The client shares this module and does not import `api.schemas`, which has the same limits.
+# The client shares this module and does not import `api.base.schemas`, which has the same limits.
 PackedId = Annotated[int, Meta(ge=0, le=2**52)]
 Name = Annotated[str, Meta(min_length=1, max_length=64)]
 Key = Annotated[str, Meta(max_length=64)]

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from api.ports import MemberRules
+from api.base.ports import MemberRules
 from consensus.errors import TransferFailed
 from consensus.leadership.successors import Successor
 from node.server.tasks.health.history_handover import HistoryHandover

@@ -11,8 +11,8 @@ from functools import partial
 import pytest
 import trio
 
-from api.errors import ApiError
-from api.ports import MemberHistory, MemberRules
+from api.base.errors import ApiError
+from api.base.ports import MemberHistory, MemberRules
 from api.rest.rules import check
 from consensus.ports import Member
 from node.exchange.levels.rules import NEWEST

@@ -10,10 +10,10 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from api.commands.admin import modify_instrument
-from api.commands.products import modify_product
-from api.schemas.admin import ModifyInstrument
-from api.schemas.products import ModifyProduct
+from api.base.schemas.admin import ModifyInstrument
+from api.base.schemas.products import ModifyProduct
+from api.operations.commands.admin import modify_instrument
+from api.operations.commands.products import modify_product
 from node.cli.markets.market import _terms
 from node.exchange.commands import AdvanceClock, SetPriceBand, SetSchedule
 from node.exchange.commands import ModifyProduct as ProductCommand

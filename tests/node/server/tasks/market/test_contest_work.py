@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from api.schemas.live import PlayLive
+from api.base.schemas.live import PlayLive
 from node.exchange import commands
 from node.exchange.admin.contests import Status
 from node.exchange.events import LiquidationEnded, TradeExecuted

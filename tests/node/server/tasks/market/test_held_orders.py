@@ -12,7 +12,7 @@ from consensus.replica import Replica
 from node.exchange import commands, rejects
 from node.exchange.codec import encode_command
 from node.exchange.codes import BUY, IOC, LIMIT, OPEN
-from node.exchange.contracts import change_steps
+from node.exchange.contracts import term_changes
 from node.exchange.events import ChangePaused, CommandRejected, OrderAccepted, OrderCancelled, TradeExecuted
 from node.exchange.machine import Machine
 from node.exchange.types import Phase, PriceType
@@ -134,7 +134,7 @@ async def add_bidders(leader, count):
 
 
 async def test_commands_wait_for_a_change_whose_outcome_has_all_of_its_steps(tmp_path, monkeypatch):
-    monkeypatch.setattr(change_steps, "STEPS_PER_COMMAND", 1)
+    monkeypatch.setattr(term_changes, "STEPS_PER_COMMAND", 1)
     async with leader_of(tmp_path, monkeypatch) as leader:
         await add_bidders(leader, 3)
         leader.propose(MARGIN)
@@ -149,7 +149,7 @@ async def test_commands_wait_for_a_change_whose_outcome_has_all_of_its_steps(tmp
 
 
 async def test_the_next_leader_finishes_a_change_before_any_order(tmp_path, monkeypatch):
-    monkeypatch.setattr(change_steps, "STEPS_PER_COMMAND", 1)
+    monkeypatch.setattr(term_changes, "STEPS_PER_COMMAND", 1)
     async with leader_of(tmp_path, monkeypatch) as old:
         await add_bidders(old, 3)
         with monkeypatch.context() as patch:

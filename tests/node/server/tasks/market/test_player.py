@@ -16,7 +16,7 @@ import trio
 import trio.testing
 from msgspec.structs import replace
 
-from api.ports import RecordingRefused
+from api.base.ports import RecordingRefused
 from consensus.errors import ConsensusError
 from node.exchange import commands, invariants, rejects
 from node.exchange.admin.contests import Status

@@ -1,5 +1,0 @@
-"""Generated descriptions of the API.
-
-`openapi` builds the OpenAPI and AsyncAPI documents, using `response_types` and `required_fields`. `limits` generates
-docs/limits.md, and `error_codes` docs/errors.md.
-"""

@@ -1,0 +1,1 @@
+"""The code that carries the protocols' messages: `http` for requests, and `sockets` for WebSockets."""
