@@ -146,6 +146,7 @@ _STATUS_OF_REJECT: Final[dict[int, int]] = {
     rejects.PAYMENT_ALREADY_BOOKED.code: 409,
     rejects.EQUAL_PAYMENT_BOOKED.code: 409,
     rejects.HALT_CHANGED.code: 409,
+    rejects.BLOCK_CHANGED.code: 409,
     rejects.PREVIEW_OUTDATED.code: 409,
     rejects.SETTLEMENT_IN_PROGRESS.code: 503,
     rejects.TOO_MUCH_AT_ONCE.code: 429,

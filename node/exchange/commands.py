@@ -84,7 +84,7 @@ class SetRoles(Command, frozen=True, tag=4):
     origin: str = ""
 
 
-class SetUserStatus(Command, frozen=True, tag=5):
+class SetUserStatus(Previewed, frozen=True, tag=5):
     """Freeze, unfreeze or delete a user. Freezing revokes all tokens. Deletion is final and needs empty accounts."""
 
     user_id: str
@@ -146,7 +146,7 @@ class BindAccount(Command, frozen=True, tag=10):
     origin: str = ""
 
 
-class FreezeAccount(Command, frozen=True, tag=11):
+class FreezeAccount(Previewed, frozen=True, tag=11):
     """Freeze an account, or unfreeze it if `kind` is NONE. With `allow_close`, the frozen account can still close
     positions.
     """
@@ -939,7 +939,7 @@ class EndIssuedKeys(Command, frozen=True, tag=164):
     origin: str = ""
 
 
-class StopUser(Command, frozen=True, tag=162):
+class StopUser(Previewed, frozen=True, tag=162):
     """Freeze a user, block closing orders too, and cancel all of the user's orders and conditional orders."""
 
     user_id: str

@@ -212,6 +212,7 @@ HALT_CHANGED: Final = Reject(6024, "HALT_CHANGED", "another halt of the market i
 PREVIEW_OUTDATED: Final = Reject(
     6025, "PREVIEW_OUTDATED", "the request would do more than its preview showed", "该请求的影响已超出预览"
 )
+BLOCK_CHANGED: Final = Reject(6026, "BLOCK_CHANGED", "another freeze or stop is in force", "冻结或停止状态已变更")
 TRADE_NOT_FOUND: Final = Reject(6030, "TRADE_NOT_FOUND", "no such trade on the open trading day", "当前交易日无此成交")
 TRADE_ALREADY_BUSTED: Final = Reject(6031, "TRADE_ALREADY_BUSTED", "the trade was already busted", "该成交已被取消")
 BUSTED_LOTS_CLOSED: Final = Reject(
@@ -257,7 +258,7 @@ BY_CODE: Final[dict[int, Reject]] = {
         CONTEST_NOT_FOUND, BAD_CONTEST, CONTEST_CONFLICT, CONTEST_NOT_OPEN, NOT_IN_CONTEST, CONTEST_ACCOUNT,
         PAYMENT_ALREADY_BOOKED,
         EQUAL_PAYMENT_BOOKED,
-        HALT_CHANGED, PREVIEW_OUTDATED,
+        HALT_CHANGED, PREVIEW_OUTDATED, BLOCK_CHANGED,
         TRADE_NOT_FOUND, TRADE_ALREADY_BUSTED, BUSTED_LOTS_CLOSED, BUST_REJECTED, CORRECTION_OUTDATED, SETTLEMENT_FINAL,
         COMMAND_BLOCKED,
     )

@@ -79,8 +79,12 @@ class SetRoles(Body, frozen=True, kw_only=True):
     code: Code = ""  # Your two-factor code, if you send `own_password` and use two-factor authentication.
 
 
+BlockToken = Annotated[str, Meta(max_length=64)]
+
+
 class Reason(Body, frozen=True, kw_only=True):
     reason: Annotated[str, Meta(max_length=200)] = ""
+    block_token: BlockToken | None = None
 
 
 class ResetPassword(Body, frozen=True, kw_only=True):
@@ -193,6 +197,7 @@ class FreezeAccount(Body, frozen=True, kw_only=True):
     # Let the account still close positions during a `trading` or `full` freeze; by default, if it can do so now.
     allow_close: bool | None = None
     reason: Annotated[str, Meta(min_length=1, max_length=200)]
+    block_token: BlockToken | None = None
 
 
 class MoveFundsFor(MoveFunds, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from api.access.identity.permissions import role_names
 from api.operations.responses import objects as render
+from node.exchange.admin import freeze_checks
 from node.exchange.admin.announcements import Announcement
 from node.exchange.commands import RuleValues
 from node.exchange.execution.risk import RiskParameters
@@ -78,6 +79,7 @@ def user_row(user: User) -> dict[str, Any]:
         "second_factor": user.factor is not None,
         "has_password": bool(user.password_hash),
         "stopped": user.is_stopped,
+        "block_token": freeze_checks.token_of_user(user),
     }
 
 
@@ -103,6 +105,7 @@ def account_row(account: Account, names: bool = False) -> dict[str, Any]:
         "freeze_type": FREEZES[account.freeze],
         "allow_close": account.allow_close,
         "freeze_reason": account.freeze_reason or None,
+        "block_token": freeze_checks.token_of_account(account),
         "orders_alive": len(account.live),
         "limits": order_limits(
             account.orders_alive_max, account.order_turnover_max, account.order_volume_max, values_of(account)

@@ -13,6 +13,7 @@ from api.operations.commands import admin as admin_commands
 from api.operations.queries import state as queries_state
 from api.operations.responses import admin as admin_views
 from api.operations.responses import objects as render
+from api.rest.admin.blocks import change_block
 from api.rest.admin.cash import move_cash
 from api.rest.admin.serial import serial
 from api.rest.route import Call, Result, Route, read, write
@@ -77,14 +78,15 @@ async def freeze(call: Call) -> Result:
 
     A freeze that would allow something which the current one blocks is rejected.
     """
-    return await call.submit(admin_commands.freeze_account(call.principal, _named(call), call.body))
+    return await change_block(call, admin_commands.freeze_account(call.principal, _named(call), call.body))
 
 
 @serial("account {account_id}")
 async def unfreeze(call: Call) -> Result:
     """Unfreeze an account."""
     body: schemas.Reason = call.body
-    return await call.submit(admin_commands.unfreeze_account(call.principal, _named(call).account_id, body.reason))
+    command = admin_commands.unfreeze_account(call.principal, _named(call).account_id, body.reason)
+    return await change_block(call, command)
 
 
 async def close(call: Call) -> Result:

@@ -9,6 +9,7 @@ from api.access.identity.permissions import P, any_of
 from api.base.errors import Forbidden, Malformed, Refused
 from api.base.schemas import admin as schemas
 from api.operations.commands import admin as admin_commands
+from api.rest.admin.blocks import change_block
 from api.rest.identity import key_terms
 from api.rest.route import Call, Result, Route, write
 from node.exchange import rejects
@@ -88,7 +89,7 @@ async def stop(call: Call) -> Result:
     body: schemas.Reason = call.body
     key_terms.check_level(call, "stopping a user")
     user = _named(call)
-    stopped = await call.submit(StopUser(user.user_id, body.reason, call.principal.user_id))
+    stopped = await change_block(call, StopUser(user.user_id, body.reason, call.principal.user_id))
     stopped.data["orders_left"] = _orders_left(user)
     return stopped
 

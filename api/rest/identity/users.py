@@ -12,6 +12,7 @@ from api.base.errors import Forbidden, Refused
 from api.base.schemas import admin as schemas
 from api.operations.commands import admin as admin_commands
 from api.operations.responses import admin as admin_views
+from api.rest.admin.blocks import change_block
 from api.rest.identity import customers
 from api.rest.identity.auth import register_user
 from api.rest.identity.recent_login import STAFF, grants_staff_role, require_recent_login
@@ -148,7 +149,8 @@ async def delete(call: Call) -> Result:
 
 async def _status(call: Call, status: UserStatus) -> Result:
     body: schemas.Reason = call.body
-    return await call.submit(admin_commands.set_user_status(call.principal, _named(call).user_id, status, body.reason))
+    command = admin_commands.set_user_status(call.principal, _named(call).user_id, status, body.reason)
+    return await change_block(call, command)
 
 
 async def reset_password(call: Call) -> Result:

@@ -35,6 +35,7 @@ IN_REQUESTS: Final = {
     "code": "The current two-factor code, or a recovery code. Required if two-factor authentication is on.",
     "direction": "Whether to buy or sell.",
     "dry_run": "Only show the effect, and change nothing.",
+    "block_token": "The `block_token` that you read. The request is rejected if another freeze or stop is in force.",
     "email": "The user's email address, for password resets.",
     "end_ns": "The end of the time range, inclusive, in nanoseconds since 1970 or as `2026-11-23 15:00:00`.",
     "instrument_id": _INSTRUMENT_ID,

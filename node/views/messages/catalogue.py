@@ -700,6 +700,10 @@ SENTENCES: Final[dict[str, tuple[str, str]]] = {
         "gtd_day {day} must not be before the current trading day {trading_day}",
         "有效日期 {day} 不能早于当前交易日 {trading_day}",
     ),
+    "block_changed": (
+        "nothing was changed; check the current status and its reason, and then try again",
+        "未做任何更改。请查看当前状态及其原因后重试",
+    ),
     "halt_is_newer": (
         "the market stays halted, because its halt is that of log index {index}, not {asked}; check the reason for "
         "that halt, and resume again",

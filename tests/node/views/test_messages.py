@@ -30,7 +30,7 @@ SINCE_LEVEL_7 = {
     "total_lots_exceeded",
     "change_running", "market_halted",
     "plain_text", "import_removals_full", "bust_closing_first", "payment_already_booked",
-    "payment_equal_booked", "preview_outdated",
+    "payment_equal_booked", "preview_outdated", "block_changed",
     "payment_reference_used", "account_already_opened", "freeze_blocks_init_cash", "halt_is_newer",
     "administrator_ids_full",
     "user_stopped", "customer_has_password", "not_only_trader", "restriction_blocks_accounts", "key_creates_customers",

@@ -9,7 +9,7 @@ const TEXTS = {
     'These rows have no price. Send them as market orders: row',
   ],
   aboutBatch: [
-    '粘贴或打开表格，列为：合约、买卖、开平、手数、价格（数字或“市价”）。先试算，再发送。',
+    '粘贴或打开表格，列为：合约、买卖、开平、手数、价格（数字或“市价”）。先预览，再发送。',
     'Paste or open a table with the columns instrument, direction, offset, volume and price (a number or “market”). Preview it, then send it.',
   ],
   sendAll: ['全部发送', 'Send all'],

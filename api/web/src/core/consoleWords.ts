@@ -145,7 +145,7 @@ const TEXTS = {
   correctsEntry: ['差错的日志序号', 'Log index of the mistake'],
   keepSuspended: ['保持暂停交易', 'Keep it suspended'],
   callOff: ['终止强平', 'Call off a liquidation'],
-  bustTrade: ['取消成交', 'Bust a trade'],
+  bustTrade: ['撤销成交', 'Bust a trade'],
   bustedTradeId: ['成交编号', 'Trade ID'],
   correctSettlement: ['更正结算价', 'Settlement price'],
   liquidationsCalledOff: ['撤销的强平', 'Liquidations called off'],
@@ -207,7 +207,7 @@ const TEXTS = {
   riskLevel: ['风险级别', 'Risk level'],
   alerts: ['预警', 'Alerts'],
   liquidations: ['强平记录', 'Liquidations'],
-  refreshPreview: ['重新试算', 'Refresh'],
+  refreshPreview: ['重新预览', 'Refresh'],
   balanceChange: ['权益变动', 'Equity change'],
   largestChanges: ['权益变动最大的账户', 'Largest changes'],
   wouldLiquidate: ['将被强平', 'Would be liquidated'],
@@ -229,6 +229,10 @@ const TEXTS = {
     'The market was closed. The day was not settled, because that would do more than the preview showed. Check the new preview.',
   ],
   wouldExpire: ['将到期的合约', 'Would expire'],
+  limitChangedMeanwhile: [
+    '未保存：他人刚刚修改了同一项限额。请核对当前值后重试。',
+    'Not saved: someone else has just changed the same limit. Check its current value, and try again.',
+  ],
   previewChanged: [
     '预览之后情况有变，尚未作任何更改。请重新确认。',
     'The effect has changed since the preview, so nothing was applied. Check it again.',

@@ -18,6 +18,7 @@ const TRIES_MAX = 10
 interface Payment {
   account_id: string
   credit: number // negative for a withdrawal
+  isAdjustment?: boolean
 }
 
 interface EqualPayments {
@@ -41,11 +42,12 @@ async function findEqual({ account_id, credit }: Payment): Promise<EqualPayments
   }
 }
 
-function describeEqual({ account_id, credit }: Payment, booked: Flow[]): string {
+function describeEqual({ account_id, credit, isAdjustment }: Payment, booked: Flow[]): string {
   const describe = (flow: Flow) => formatTime(flow.time_ns, 'moment') + (flow.remark ? ` (${flow.remark})` : '')
   const times = booked.slice(0, LISTED_MAX).map(describe)
   if (booked.length > LISTED_MAX) times.push('…')
-  return t(credit > 0 ? 'equalDeposit' : 'equalWithdrawal', account_id, exactMoney(Math.abs(credit)), times.join(', '))
+  const word = isAdjustment ? 'equalAdjustment' : credit > 0 ? 'equalDeposit' : 'equalWithdrawal'
+  return t(word, account_id, exactMoney(Math.abs(credit)), times.join(', '))
 }
 
 /** Send a payment. If an equal one is booked, ask first. Throws Declined. */

@@ -96,6 +96,10 @@ export const TEXTS = {
   repeated: ['重复的请求，只执行了一次', 'Repeated request, executed only once'],
   equalDeposit: ['账户 {0} 已于 {2} 入账一笔入金 {1}。', '{0}: a deposit of {1} was already booked at {2}.'],
   equalWithdrawal: ['账户 {0} 已于 {2} 入账一笔出金 {1}。', '{0}: a withdrawal of {1} was already booked at {2}.'],
+  equalAdjustment: [
+    '账户 {0} 已于 {2} 入账一笔等额的出入金或调整 {1}。',
+    '{0}: a payment or adjustment of {1} was already booked at {2}.',
+  ],
   probablyOwnPayment: [
     '{0}这很可能就是您那笔未收到回应的请求，如是请取消。',
     '{0} That is probably your request which got no response. If so, cancel.',
@@ -344,6 +348,7 @@ export const TEXTS = {
     '{0}：{1} 跳会使价格不大于 0。请填跳数，而不是价格。',
     '{0}: {1} ticks give a price of 0 or less. Enter a number of ticks, not a price.',
   ],
+  exitsAreTicks: ['止损和止盈填的是跳数，不是价格。', 'Stop loss and Take profit take a number of ticks, not a price.'],
   distantTrigger: [
     '触发价 {0} 远离最新价 {1}，今日很可能不会触发。仍要设置吗？',
     'The trigger price {0} is far from the last price {1}, and is unlikely to be reached today. Set it anyway?',
@@ -605,7 +610,7 @@ export const TEXTS = {
   runQuery: ['执行', 'Run'],
   value: ['值', 'Value'],
   fileTooLarge: ['文件过大', 'the file is too large'],
-  preview: ['试算', 'Preview'],
+  preview: ['预览', 'Preview'],
   sent: ['已发送', 'Sent'],
   rejected: ['被拒绝', 'Rejected'],
 

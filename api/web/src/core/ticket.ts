@@ -195,7 +195,8 @@ export async function send(
     const { account_id } = account.value!
     const largeOrder = volume.value > confirmAbove.value ? t('confirmLots', volume.value) : ''
     const { stop_loss, take_profit } = orders.at(-1)!
-    const distantExit = triggerQuestion(instrument, [stop_loss, take_profit])
+    const exitQuestion = triggerQuestion(instrument, [stop_loss, take_profit])
+    const distantExit = exitQuestion && `${t('exitsAreTicks')}\n${exitQuestion}`
     for (const [index, order] of orders.entries()) {
       const warning = await riskWarning(account_id, order) // only now, because an earlier part may free margin
       const question = [warning, ...(index ? [] : [distantExit, largeOrder])].filter(Boolean).join('\n\n')

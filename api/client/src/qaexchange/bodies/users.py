@@ -58,6 +58,7 @@ class UserRow(msgspec.Struct):
     second_factor: bool = False  # two-factor authentication is on
     has_password: bool = True  # false for a customer who uses only issued API keys
     stopped: bool = False  # frozen, and may not even close positions
+    block_token: str | None = None  # identifies the freeze or stop in force
 
 
 class UserStopped(msgspec.Struct):

@@ -99,19 +99,19 @@ class AdminCalls:
         """
 
     @write("POST", "/admin/users/<user_id>/freeze")
-    def freeze_user(self, user_id: str, *, reason: str = "") -> o.AccessReceipt:
+    def freeze_user(self, user_id: str, *, reason: str = "", block_token: str | None = None) -> o.AccessReceipt:
         """Block a user from logging in and revoke the user's tokens."""
 
     @write("POST", "/admin/users/<user_id>/stop")
-    def stop_user(self, user_id: str, *, reason: str = "") -> o.UserStopped:
+    def stop_user(self, user_id: str, *, reason: str = "", block_token: str | None = None) -> o.UserStopped:
         """Freeze a user, block closing orders too, and cancel all of the user's orders and conditional orders.
 
         `unfreeze_user` ends the stop.
         """
 
     @write("POST", "/admin/users/<user_id>/unfreeze")
-    def unfreeze_user(self, user_id: str, *, reason: str = "") -> o.AccessReceipt:
-        """Allow a frozen user to log in again."""
+    def unfreeze_user(self, user_id: str, *, reason: str = "", block_token: str | None = None) -> o.AccessReceipt:
+        """Allow a frozen user to log in again. With the user's `block_token`, a newer freeze or stop stays."""
 
     @write("POST", "/admin/users/<user_id>/reset-password", share=PASSWORD)
     def reset_password(
@@ -229,7 +229,13 @@ class AdminCalls:
 
     @write("POST", "/admin/accounts/<account_id>/freeze")
     def freeze_account(
-        self, account_id: str, freeze_type: o.FreezeType, reason: str, *, allow_close: bool | None = None
+        self,
+        account_id: str,
+        freeze_type: o.FreezeType,
+        reason: str,
+        *,
+        allow_close: bool | None = None,
+        block_token: str | None = None,
     ) -> o.FreezeReceipt:
         """Freeze an account.
 
@@ -239,8 +245,8 @@ class AdminCalls:
         """
 
     @write("POST", "/admin/accounts/<account_id>/unfreeze")
-    def unfreeze_account(self, account_id: str, *, reason: str = "") -> m.Receipt:
-        """Unfreeze an account."""
+    def unfreeze_account(self, account_id: str, *, reason: str = "", block_token: str | None = None) -> m.Receipt:
+        """Unfreeze an account. With the account's `block_token`, a newer freeze stays."""
 
     @write("POST", "/admin/accounts/<account_id>/close", reached=ACCOUNT_CLOSED)
     def close_account(self, account_id: str) -> m.Receipt | None:

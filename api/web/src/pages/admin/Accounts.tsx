@@ -18,7 +18,8 @@ import { ORDERS } from '../../parts/AccountTables'
 import { AccountPositions, AccountStatements, AccountTrades, AccountTransactions } from './AccountRecords'
 import { badgeColumn, toneOfStatus } from './Badge'
 import { ownerOf } from './People'
-import { RecordForm, type Edit } from './RecordForm'
+import { changedValues } from './changedValues'
+import { RecordForm, valuesOf, type Edit } from './RecordForm'
 
 const statusOf = ({ status }: AccountRow) => t(status === 'closed' ? 'accountClosed' : (status as Word))
 
@@ -165,10 +166,11 @@ function One({ id }: { id: string }) {
   const frozen = one.status === 'frozen'
   const riskTone = one.liquidating ? 'wrong' : one.risk_level
   const send = (method: string, path: string) => async (values: Values) => {
-    const { warning } = await call<{ warning?: string }>(method, path, values)
-    refetch()
+    const { warning } = await call<{ warning?: string }>(method, path, values).finally(refetch)
     return [t('done'), warning].filter(Boolean).join('; ')
   }
+  const changeBlock = (action: string) => (values: Values) =>
+    send('POST', `/admin/accounts/${id}/${action}`)({ ...values, block_token: one.block_token ?? undefined })
   const funds = (kind: 'deposit' | 'withdraw') => async (values: Values) => {
     const amount = Number(values.amount)
     if (kind === 'deposit') checkDeposit(amount)
@@ -178,8 +180,14 @@ function One({ id }: { id: string }) {
     return `${resultText(result)}: ${exactMoney(amount)}`
   }
   const readAgain = async () => (await call<{ account_info: AccountRow }>('GET', `/admin/accounts/${id}`)).account_info
-  const saveLimits = ({ changes }: Edit<AccountRow>) =>
-    send('PUT', `/admin/accounts/${id}/limits`)(limitChanges(changes) as Values)
+  const saveLimits = async ({ changes, shown, current }: Edit<AccountRow>) => {
+    const newer = changedValues(valuesOf(limitFields(current)), valuesOf(limitFields(shown)))
+    if (Object.keys(changes).some((name) => name in newer)) {
+      refetch()
+      return t('limitChangedMeanwhile')
+    }
+    return send('PUT', `/admin/accounts/${id}/limits`)(limitChanges(changes) as Values)
+  }
   const allowed = VIEWS.filter(
     ([name, , ...permissions]) => hasPermission(...permissions) && (name !== 'manage' || one.status !== 'closed'),
   )
@@ -248,7 +256,7 @@ function One({ id }: { id: string }) {
                 <Panel title="unfreeze">
                   <Form
                     action="unfreeze"
-                    send={send('POST', `/admin/accounts/${id}/unfreeze`)}
+                    send={changeBlock('unfreeze')}
                     fields={[{ name: 'reason', label: 'reason', optional: true }]}
                   />
                 </Panel>
@@ -256,7 +264,7 @@ function One({ id }: { id: string }) {
                 <Panel title="freeze">
                   <Form
                     action="freeze"
-                    send={send('POST', `/admin/accounts/${id}/freeze`)}
+                    send={changeBlock('freeze')}
                     fields={[
                       {
                         name: 'freeze_type',

@@ -74,7 +74,8 @@ const KINDS: Kind[] = [
       { name: 'corrects', label: 'correctsEntry', type: 'number', optional: true },
       { name: 'request_id', label: 'cashReference', optional: true },
     ],
-    send: (path, body, { account_id, amount }: CashAdjusted) => pay(path, body, { account_id, credit: amount }),
+    send: (path, body, { account_id, amount }: CashAdjusted) =>
+      pay(path, body, { account_id, credit: amount, isAdjustment: true }),
     show: (r: CashAdjusted) => (
       <Pairs
         of={[

@@ -19,13 +19,16 @@ interface Props<T> {
   wide?: boolean
 }
 
+export const valuesOf = (fields: Field[]): Values =>
+  Object.fromEntries(fields.map(({ name, value }) => [name, value ?? '']))
+
 /** The form follows `record` until the user starts to edit, and again once the form is submitted. */
 export function RecordForm<T>({ record, fields, read, save, wide = false }: Props<T>) {
   const [edited, setEdited] = useState<T>()
   const shown = edited ?? record
   const shownFields = fields(shown)
   const send = async (values: Values, proof: Values) => {
-    const before = Object.fromEntries(shownFields.map(({ name, value }) => [name, value ?? '']))
+    const before = valuesOf(shownFields)
     const after = Object.fromEntries(shownFields.map(({ name }) => [name, values[name] ?? '']))
     const changes = changedValues(after, before)
     const hasChanges = Object.keys(changes).length > 0

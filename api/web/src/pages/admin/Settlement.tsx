@@ -1,5 +1,5 @@
 /** Daily settlement: prices, execution, progress and history. */
-import { useEffect, useLayoutEffect, useState } from 'preact/hooks'
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import type { Settlement as Settled, SettlementPrices, TradingDay } from '../../core/api'
 import { useQuery } from '../../core/queries'
 import { formatTime, integer, money } from '../../core/format'
@@ -49,7 +49,16 @@ export default function Settlement() {
     setTyped({}) // they were meant for the day that has been settled
     saving.clear()
   }, [trading_day])
+  const lastSaved = useRef<{ instrument_id: string; price: number }>(undefined)
+  useEffect(() => {
+    const saved = lastSaved.current
+    const row = now?.prices.find((one) => one.instrument_id === saved?.instrument_id)
+    if (!row || row.settlement_price === saved?.price) return
+    lastSaved.current = undefined
+    if (!saving.error) saving.clear() // a colleague has replaced the price
+  }, [now])
   const remove = async (instrument_id: string) => {
+    lastSaved.current = undefined
     await call('POST', '/admin/settlement/remove-price', { instrument_id, trading_day })
     refetch()
   }
@@ -57,6 +66,7 @@ export default function Settlement() {
     const wanted = parseNumber(text)
     if (wanted === undefined) throw new Error(t('notANumber', instrument_id, text))
     await call('POST', '/admin/settlement/set-price', { instrument_id, settlement_price: wanted, trading_day })
+    lastSaved.current = { instrument_id, price: wanted }
     type(instrument_id, '')
     refetch()
     return `${instrument_id}: ${wanted}`
@@ -65,12 +75,23 @@ export default function Settlement() {
   const forecast = useSettlementPreview(
     trading_day ? JSON.stringify([trading_day, isInSession, now.prices.map((one) => one.settlement_price)]) : undefined,
   )
+  const [attempt, setAttempt] = useState<{ failedDay?: string; settledDay?: string; resets: number }>({ resets: 0 })
+  const { failedDay, settledDay, resets } = attempt
+  const isSettledAnyway = past.data?.settlements.some((one) => one.settlement_date === failedDay)
+  useEffect(() => {
+    if (!isSettledAnyway) return
+    setAttempt({ settledDay: failedDay, resets: resets + 1 }) // only the response was lost
+    refetch()
+  }, [isSettledAnyway])
   const execute = async () => {
+    setAttempt({ resets })
     const unsaved = now!.prices.map((one) => one.instrument_id).filter((id) => typed[id]?.trim())
     if (unsaved.length) throw new Error(t('unsavedPrices', unsaved.join(', ')))
     const day = now!.trading_day!
     const result = await startSettlement(day, forecast.lastShown).catch((failure: unknown) => {
+      setAttempt({ failedDay: day, resets })
       refetch()
+      past.refetch()
       forecast.reload()
       throw failure
     })
@@ -119,7 +140,8 @@ export default function Settlement() {
               <p class="dim">{t('settlesAt', formatTime(session.settles_at_ns, 'moment').slice(0, -3))}</p>
             )}
             <AffectedClasses />
-            <Form action="execute" danger={now.trading_day} fields={[]} send={execute} />
+            <Form key={resets} action="execute" danger={now.trading_day} fields={[]} send={execute} />
+            {settledDay && <ActionOutput message={`${settledDay}: ${t('settled')}`} />}
           </Panel>
         </div>
       )}

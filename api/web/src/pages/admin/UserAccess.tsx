@@ -20,20 +20,23 @@ interface Props {
 export function UserAccess({ user, send }: Props) {
   const isFrozen = user.status === 'frozen'
   const [releases, setReleases] = useState(0) // the result of a stop disappears when that stop ends
-  const unfreeze = (values: Values, proof: Values) => {
+  const change = (path: string) => (values: Values, proof: Values) =>
+    send(path)({ ...values, block_token: user.block_token }, proof)
+  const unfreeze = async (values: Values, proof: Values) => {
+    const message = await change('unfreeze')(values, proof)
     setReleases(releases + 1)
-    return send('unfreeze')(values, proof)
+    return message
   }
   const stop = (values: Values, proof: Values) => {
     confirmOrStop(t('confirmStopUser', user.username))
-    return send('stop')(values, proof)
+    return change('stop')(values, proof)
   }
   return (
     <>
       <Panel title={isFrozen ? 'unfreeze' : 'freeze'}>
         {isFrozen && <p class="wrong">{t(user.stopped ? 'stopInForce' : 'freezeInForce')}</p>}
         <p class="dim">{t(user.stopped ? 'aboutEndingStop' : 'aboutFreezeUser')}</p>
-        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={isFrozen ? unfreeze : send('freeze')} fields={REASON} />
+        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={isFrozen ? unfreeze : change('freeze')} fields={REASON} />
       </Panel>
       <Panel title="stopUser">
         <p class="dim">{t('aboutStopUser')}</p>

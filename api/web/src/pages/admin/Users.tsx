@@ -102,16 +102,15 @@ function All() {
 }
 
 function One({ id }: { id: string }) {
-  const { data: user, error, refetch } = useQuery<UserRow>(`/admin/users/${id}`)
+  const { data: user, error, refetch } = useQuery<UserRow>(`/admin/users/${id}`, 3_000)
   const [changes, setChanges] = useState(0) // each may revoke sessions or keys, so their lists load again
   if (!user) return <LoadingPage title="users" error={error} />
   const send = (path: string) => async (body: object, proof: Values) => {
     const done = await call<{ suspended_keys?: number; orders_left?: number }>('POST', `/admin/users/${id}/${path}`, {
       ...body,
       ...proof,
-    })
+    }).finally(refetch)
     setChanges(changes + 1)
-    refetch()
     const notes = [
       done.suspended_keys && t('keysSuspended', done.suspended_keys),
       done.orders_left && t('ordersLeft', done.orders_left),

@@ -38,6 +38,7 @@ class AccountRow(Account, kw_only=True):
     limits: AccountLimits
     username: str | None = None  # of the owner; shown only to users who may view all users
     real_name: str | None = None
+    block_token: str | None = None  # identifies the freeze in force
 
 
 class AccountPage(Page):

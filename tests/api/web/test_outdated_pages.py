@@ -1,0 +1,73 @@
+"""A click on an outdated page undoes nothing that a colleague has done, and the page catches up."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.api.web.conftest import COPPER, call
+
+pytestmark = pytest.mark.integration
+
+
+def before_next(page, pattern, action):
+    """Run an action between the page's next click and the arrival of its request."""
+
+    def delay(route):
+        action()
+        route.continue_()
+
+    page.route(pattern, delay, times=1)
+
+
+@pytest.mark.parametrize("button", ["Freeze", "Unfreeze"])
+def test_a_colleagues_stop_stays(open_page, market, button):
+    admin = market.admin()
+    path = f"/admin/users/{call(market.trader()[1], 'GET', '/api/auth/me')['user_id']}"
+    if button == "Unfreeze":
+        call(admin, "POST", f"{path}/freeze", reason="mine")
+    page = open_page(path[1:], admin)
+    before_next(page, "**/*freeze", lambda: call(admin, "POST", f"{path}/stop", reason="runaway"))
+    page.get_by_role("button", name=button, exact=True).click()
+    expect(page.locator("output.wrong")).to_contain_text("nothing was changed")
+    expect(page.locator(".pairs").first).to_contain_text("StatusstoppedReasonrunaway")
+    call(admin, "POST", f"{path}/unfreeze")
+    expect(page.locator(".pairs").first).to_contain_text("Statusactive")
+
+
+def test_a_colleagues_freeze_and_limit_stay(open_page, market):
+    admin, path = market.admin(), f"/admin/accounts/{market.trader()[2]}"
+    call(admin, "POST", f"{path}/freeze", freeze_type="withdraw", reason="mine")
+    page = open_page(f"{path[1:]}?view=manage", admin)
+    before_next(page, "**/unfreeze", lambda: call(admin, "POST", f"{path}/freeze", freeze_type="full", reason="fraud"))
+    page.get_by_role("button", name="Unfreeze").click()
+    expect(page.locator("output.wrong")).to_contain_text("nothing was changed")
+    expect(page.locator(".pairs").first).to_contain_text("fraud")
+
+    field = page.locator("[name=order_volume]")
+    field.fill("50")
+    call(admin, "PUT", f"{path}/limits", order_volume=2)
+    field.press("Enter")
+    expect(page.locator("main")).to_contain_text("someone else has just changed the same limit")
+    expect(field).to_have_value("2")
+
+
+def test_the_settlement_page_follows_a_newer_price_and_a_lost_response(open_page, market):
+    admin = market.admin()
+    day = call(admin, "GET", "/admin/session")["trading_day"]
+    page = open_page("admin/settlement", admin)
+    field = page.get_by_label(f"Price {COPPER}")
+    field.fill("70100")
+    field.press("Enter")
+    expect(page.get_by_text(f"{COPPER}: 70100")).to_be_visible()
+    call(admin, "POST", "/admin/settlement/set-price", instrument_id=COPPER, settlement_price=70_200)
+    expect(page.get_by_text(f"{COPPER}: 70100")).to_have_count(0, timeout=20_000)
+
+    def lose_response(route):
+        route.fetch()
+        route.abort()
+
+    page.route("**/admin/settlement/execute", lose_response)
+    page.get_by_label("Type to confirm").fill(day)
+    page.get_by_role("button", name="Settle the day").click()
+    expect(page.get_by_text(f"{day}: settled")).to_be_visible()
+    expect(page.get_by_label("Type to confirm")).to_have_value("")
+    expect(page.get_by_text("No response")).to_have_count(0)
