@@ -33,7 +33,7 @@ def _user_token(status: int, is_stopped: bool, reason: str) -> str:
 
 
 def _account_token(kind: int, allow_close: bool, reason: str) -> str:
-    return _digest(f"account {int(kind)} {allow_close} {reason}") if kind else NO_BLOCK
+    return _digest(f"account {kind} {allow_close} {reason}") if kind else NO_BLOCK
 
 
 def _digest(text: str) -> str:
