@@ -13,9 +13,9 @@ MANUAL = "\n".join(path.read_text("utf-8") for path in (ROOT / "docs").glob("*.m
 # The pages put these paths together. The value is the source text of the part that varies.
 COMPOSED = {
     "POST /admin/users/<user_id>/roles": "send('roles')",
-    "POST /admin/users/<user_id>/freeze": "send('freeze')",
-    "POST /admin/users/<user_id>/unfreeze": "send('unfreeze')",
-    "POST /admin/users/<user_id>/stop": "send('stop')",
+    "POST /admin/users/<user_id>/freeze": "change('freeze')",
+    "POST /admin/users/<user_id>/unfreeze": "change('unfreeze')",
+    "POST /admin/users/<user_id>/stop": "change('stop')",
     "POST /admin/users/<user_id>/lift-delays": "send('lift-delays')",
     "POST /admin/users/<user_id>/end-second-factor": "send('end-second-factor')",
     "GET /admin/users/<user_id>/sessions": "`${owner}/sessions`",
@@ -24,6 +24,8 @@ COMPOSED = {
     "DELETE /admin/users/<user_id>/keys/<key_id>": "`${owner}/keys/${",
     "POST /admin/users/<user_id>/issued-keys/take-over": "`${owner}/issued-keys/take-over`",
     "DELETE /admin/users/<user_id>/issued-keys": "`${owner}/issued-keys`",
+    "POST /admin/accounts/<account_id>/freeze": "changeBlock('freeze')",
+    "POST /admin/accounts/<account_id>/unfreeze": "changeBlock('unfreeze')",
     "POST /admin/deposit": "funds('deposit')",
     "POST /admin/withdraw": "funds('withdraw')",
     "POST /admin/risk/fund/cover": "`${PATH}/cover`",
