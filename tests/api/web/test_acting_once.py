@@ -62,7 +62,10 @@ def test_every_form_writes_once(page, ids):
         for index in range(show(page, path, "form.form").count()):
             if not page.url.endswith(path):
                 show(page, path, "form.form")
-            seen = page.locator("form.form").nth(index).evaluate("form => submitForm(form)")
+            form = page.locator("form.form").nth(index)
+            if form.get_by_role("button", name="Unfreeze", disabled=True).count():
+                continue  # nothing is frozen
+            seen = form.evaluate("form => submitForm(form)")
             name, lost, sent = seen["name"], seen["lost"], seen["sent"]
             if not lost["keys"]:
                 assert (path, name) in (("me", "Save"), ("admin/nodes", "Backup")), seen  # these change no data
@@ -100,12 +103,12 @@ def test_a_second_click_does_not_undo_a_freeze(open_page, market):
     page.mouse.down()
     page.mouse.up()
     unfreeze = page.get_by_role("button", name="Unfreeze")
-    expect(unfreeze).to_be_disabled()
+    expect(unfreeze).to_be_enabled()
     page.mouse.down()
     page.mouse.up()
     page.keyboard.press("Enter")
     page.clock.resume()
-    expect(unfreeze).to_be_enabled()
+    expect(freeze).to_be_disabled()
     assert call(admin, "GET", f"/admin/users/{user}")["status"] == "frozen"
 
 

@@ -165,7 +165,7 @@ def test_staff_see_only_the_controls_that_they_may_use(open_page, market):
     _, _, account = market.trader()
     page = open_page(f"admin/accounts/{account}?view=manage", staff(market, "RiskManager"))
     expect(page.locator(".choice button")).to_have_text(["Positions", "Transactions", "Statements", "Manage"])
-    expect(page.locator(".panels h2")).to_have_text(["Freeze", "Limits", "Position limit"])
+    expect(page.locator(".panels h2")).to_have_text(["Freeze", "Unfreeze", "Limits", "Position limit"])
     expect(page.locator(".pairs a")).to_have_count(0)
     go(page, "admin/risk")
     expect(page.locator(".panels")).to_contain_text("100%")

@@ -33,6 +33,25 @@ def test_a_colleagues_stop_stays(open_page, market, button):
     expect(page.locator(".pairs").first).to_contain_text("Statusactive")
 
 
+@pytest.mark.parametrize("subject", ["user", "account"])
+def test_a_click_meant_for_freeze_lifts_no_freeze_that_has_just_appeared(open_page, market, subject):
+    admin, (_, trader, account) = market.admin(), market.trader()
+    if subject == "user":
+        path, fields = f"/admin/users/{call(trader, 'GET', '/api/auth/me')['user_id']}", {}
+    else:
+        path, fields = f"/admin/accounts/{account}", {"freeze_type": "full"}
+    page = open_page(f"{path[1:]}?view=manage", admin)
+    freeze, unfreeze = (page.get_by_role("button", name=name, exact=True) for name in ("Freeze", "Unfreeze"))
+    expect(unfreeze).to_be_disabled()
+    freeze.hover()
+    call(admin, "POST", f"{path}/freeze", reason="fraud", **fields)
+    expect(freeze).to_be_disabled()
+    page.mouse.down()
+    page.mouse.up()
+    expect(unfreeze).to_be_enabled()
+    assert "fraud" in str(call(admin, "GET", path))
+
+
 def test_a_colleagues_freeze_and_limit_stay(open_page, market):
     admin, path = market.admin(), f"/admin/accounts/{market.trader()[2]}"
     call(admin, "POST", f"{path}/freeze", freeze_type="withdraw", reason="mine")

@@ -34,6 +34,7 @@ interface Props {
   send: (values: Values, proof: Values) => Promise<string | void> // may return a message to show
   danger?: string // text that the user must type to confirm
   keep?: boolean // the form only previews or logs in, so it keeps its values
+  disabled?: boolean // the action does not apply now
   children?: ComponentChildren
   wide?: boolean
 }
@@ -51,7 +52,7 @@ const needsProof = (failure: unknown) => failure instanceof ApiError && failure.
  *
  * If the exchange asks for the user's own password, the form adds fields for it, and passes them to `send` as `proof`.
  */
-export function Form({ fields, action, send, danger, keep, children, wide }: Props) {
+export function Form({ fields, action, send, danger, keep, disabled, children, wide }: Props) {
   const { busy, message, error, run } = useAction()
   const [locked, setLocked] = useState(false)
   const [asksProof, setAsksProof] = useState(false)
@@ -78,7 +79,7 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
   }
   const onSubmit = (event: SubmitEvent) => {
     event.preventDefault()
-    if (!busy && !locked) void run(submit)
+    if (!disabled && !busy && !locked) void run(submit)
   }
   useEffect(() => {
     const timer = locked ? setTimeout(setLocked, LOCK_MS, false) : undefined
@@ -102,7 +103,7 @@ export function Form({ fields, action, send, danger, keep, children, wide }: Pro
       )}
       {children}
       <div class="ends">
-        <button class={danger ? 'bad' : 'main'} disabled={busy || locked}>
+        <button class={danger ? 'bad' : 'main'} disabled={disabled || busy || locked}>
           {t(busy ? 'working' : action)}
         </button>
         <ActionOutput

@@ -252,36 +252,35 @@ function One({ id }: { id: string }) {
           )}
           {hasPermission('FreezeAccount') && (
             <>
-              {frozen ? (
-                <Panel title="unfreeze">
-                  <Form
-                    action="unfreeze"
-                    send={changeBlock('unfreeze')}
-                    fields={[{ name: 'reason', label: 'reason', optional: true }]}
-                  />
-                </Panel>
-              ) : (
-                <Panel title="freeze">
-                  <Form
-                    action="freeze"
-                    send={changeBlock('freeze')}
-                    fields={[
-                      {
-                        name: 'freeze_type',
-                        label: 'kind',
-                        type: 'select',
-                        options: [
-                          ['trading', t('trading')],
-                          ['withdraw', t('withdraw')],
-                          ['full', t('full')],
-                        ],
-                      },
-                      { name: 'allow_close', label: 'mayClose', type: 'checkbox', value: true },
-                      { name: 'reason', label: 'reason' },
-                    ]}
-                  />
-                </Panel>
-              )}
+              <Panel title="freeze">
+                <Form
+                  action="freeze"
+                  disabled={frozen}
+                  send={changeBlock('freeze')}
+                  fields={[
+                    {
+                      name: 'freeze_type',
+                      label: 'kind',
+                      type: 'select',
+                      options: [
+                        ['trading', t('trading')],
+                        ['withdraw', t('withdraw')],
+                        ['full', t('full')],
+                      ],
+                    },
+                    { name: 'allow_close', label: 'mayClose', type: 'checkbox', value: true },
+                    { name: 'reason', label: 'reason' },
+                  ]}
+                />
+              </Panel>
+              <Panel title="unfreeze">
+                <Form
+                  action="unfreeze"
+                  disabled={!frozen}
+                  send={changeBlock('unfreeze')}
+                  fields={[{ name: 'reason', label: 'reason', optional: true }]}
+                />
+              </Panel>
               <Panel title="limits">
                 <RecordForm record={one} fields={limitFields} read={readAgain} save={saveLimits} />
               </Panel>

@@ -1,4 +1,4 @@
-/** The panels that freeze, stop and release a user. Each has its own, so that a second click never reaches another. */
+/** The panels that freeze, stop and release a user. Each keeps its place, so that a click never reaches another. */
 import { useState } from 'preact/hooks'
 import type { UserRow } from '../../core/api'
 import { formatTime } from '../../core/format'
@@ -19,7 +19,7 @@ interface Props {
 
 export function UserAccess({ user, send }: Props) {
   const isFrozen = user.status === 'frozen'
-  const [releases, setReleases] = useState(0) // the result of a stop disappears when that stop ends
+  const [releases, setReleases] = useState(0) // the result of a freeze or stop disappears when it ends
   const change = (path: string) => (values: Values, proof: Values) =>
     send(path)({ ...values, block_token: user.block_token }, proof)
   const unfreeze = async (values: Values, proof: Values) => {
@@ -33,14 +33,18 @@ export function UserAccess({ user, send }: Props) {
   }
   return (
     <>
-      <Panel title={isFrozen ? 'unfreeze' : 'freeze'}>
-        {isFrozen && <p class="wrong">{t(user.stopped ? 'stopInForce' : 'freezeInForce')}</p>}
-        <p class="dim">{t(user.stopped ? 'aboutEndingStop' : 'aboutFreezeUser')}</p>
-        <Form action={isFrozen ? 'unfreeze' : 'freeze'} send={isFrozen ? unfreeze : change('freeze')} fields={REASON} />
+      <Panel title="freeze">
+        <p class="dim">{t('aboutFreezeUser')}</p>
+        <Form key={releases} action="freeze" send={change('freeze')} fields={REASON} disabled={isFrozen} />
       </Panel>
       <Panel title="stopUser">
         <p class="dim">{t('aboutStopUser')}</p>
         <Form key={releases} action="stopUser" send={stop} fields={REASON} />
+      </Panel>
+      <Panel title="unfreeze">
+        {isFrozen && <p class="wrong">{t(user.stopped ? 'stopInForce' : 'freezeInForce')}</p>}
+        {user.stopped && <p class="dim">{t('aboutEndingStop')}</p>}
+        <Form action="unfreeze" send={unfreeze} fields={REASON} disabled={!isFrozen} />
       </Panel>
       {user.login_failures > 0 && (
         <Panel title="unlockLogin">
