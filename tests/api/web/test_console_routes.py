@@ -15,7 +15,7 @@ COMPOSED = {
     "POST /admin/users/<user_id>/roles": "send('roles')",
     "POST /admin/users/<user_id>/freeze": "change('freeze')",
     "POST /admin/users/<user_id>/unfreeze": "change('unfreeze')",
-    "POST /admin/users/<user_id>/stop": "change('stop')",
+    "POST /admin/users/<user_id>/stop": "send('stop')",
     "POST /admin/users/<user_id>/lift-delays": "send('lift-delays')",
     "POST /admin/users/<user_id>/end-second-factor": "send('end-second-factor')",
     "GET /admin/users/<user_id>/sessions": "`${owner}/sessions`",

@@ -33,6 +33,16 @@ def test_a_colleagues_stop_stays(open_page, market, button):
     expect(page.locator(".pairs").first).to_contain_text("Statusactive")
 
 
+def test_a_colleagues_freeze_does_not_delay_a_stop(open_page, market):
+    admin = market.admin()
+    path = f"/admin/users/{call(market.trader()[1], 'GET', '/api/auth/me')['user_id']}"
+    page = open_page(path[1:], admin)
+    before_next(page, "**/stop", lambda: call(admin, "POST", f"{path}/freeze", reason="theirs"))
+    page.once("dialog", lambda dialog: dialog.accept())
+    page.get_by_role("button", name="Stop", exact=True).click()
+    expect(page.locator(".pairs").first).to_contain_text("Statusstopped")
+
+
 @pytest.mark.parametrize("subject", ["user", "account"])
 def test_a_click_meant_for_freeze_lifts_no_freeze_that_has_just_appeared(open_page, market, subject):
     admin, (_, trader, account) = market.admin(), market.trader()

@@ -29,7 +29,7 @@ export function UserAccess({ user, send }: Props) {
   }
   const stop = (values: Values, proof: Values) => {
     confirmOrStop(t('confirmStopUser', user.username))
-    return change('stop')(values, proof)
+    return send('stop')(values, proof) // no block is stricter, so a colleague's must not delay it
   }
   return (
     <>
