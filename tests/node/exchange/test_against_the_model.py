@@ -356,7 +356,7 @@ def test_both_books_agree_despite_fund_and_position_rejections(seed: int) -> Non
 def test_trading_at_the_median_matches_the_model(steps: list[Step]) -> None:
     machine, model = MachineVenue(), ModelVenue()
     terms = commands.modification(machine.instrument.terms)
-    machine.exchange.do(commands.ModifyMedianInstrument(*msgspec.structs.astuple(terms)))
+    machine.exchange.do(commands.ModifyMedianInstrument(**msgspec.structs.asdict(terms)))
     model.book.at_median = True
     for step in steps:
         step_both(step, machine, model)

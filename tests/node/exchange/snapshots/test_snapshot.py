@@ -40,6 +40,8 @@ NOT_STATE = {
     "queries.SideFigures", "queries.Totals", "quotas.Quota", "rejects.Reject", "rules.Rules", "settlement_prices.Price",
     "snapshot.Summary", "trade_bust.Plan", "trade_bust.Prices", "trade_bust.Reversal",
     "settlement_correction.Plan", "settlement_correction.Correction",
+    "commands.Consequence", "consequences.Forecast", "revisions.Revision", "revisions._TrialFunds",
+    "settlement_forecast.SettlementForecast", "what_if.Effect", "what_if.Scenario", "what_if.Standing",
     "direct_orders.DirectOrders", "plain_reader.PlainReader",
     "snapshot_frames._Tagged",
     "snapshot_frames.Reader", "snapshot_layouts.Layout", "section.Section", "snapshot_versions.Part",
