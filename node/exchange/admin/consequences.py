@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from node.exchange import commands
+from node.exchange import commands, messages
 from node.exchange.admin import corrections, settlement_correction, trade_bust
 from node.exchange.codes import LIQUIDATION as OF_LIQUIDATION
 from node.exchange.commands import Command, Consequence, Terms
@@ -18,7 +18,7 @@ from node.exchange.contracts import listing, products, revisions
 from node.exchange.contracts.instruments import Instrument
 from node.exchange.contracts.revisions import Revision, limits_of
 from node.exchange.execution.orders import Order
-from node.exchange.funds import account_rules, debts, risk_monitor, what_if
+from node.exchange.funds import account_rules, cash_flows, debts, risk_monitor, what_if
 from node.exchange.funds.ledger import Account
 from node.exchange.funds.liquidation_plan import holds_lots
 from node.exchange.state import State
@@ -99,16 +99,24 @@ def _of_cancel(state: State, command: commands.CancelByAdministrator) -> Forecas
 
 def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
     plan = corrections.plan_adjustment(state, command)
-    if plan.amount_units > 0:
-        return Forecast([])
     account = state.accounts[plan.account_id]
-    known = _numbered(ORDER, plan.order_ids)
+    known = _values(_adjustments_for(account, plan.corrects_index))
+    if plan.amount_units > 0:
+        return Forecast(known)
+    known += _numbered(ORDER, plan.order_ids)
     if plan.debt_units:
         known.append(_debt(account))
     for payer, amount in debts.shares_of_debit(state, account, -plan.amount_units):
         if _reaches_liquidation(state, payer, payer.margin, -amount):
             known.append(Consequence(LIQUIDATION, payer.account_id))
     return Forecast(known)
+
+
+def _adjustments_for(account: Account, mistake_index: int) -> list[int]:
+    """Return the log indexes of the recent adjustments that have corrected a mistake."""
+    remark = messages.encode(messages.Message("remark_adjustment_of", index=mistake_index, reason=""))
+    prefix = remark.removesuffix('"}}')  # up to the reason's text
+    return [flow.index for flow in cash_flows.newest_first(account) if flow.moved.remark.startswith(prefix)]
 
 
 def _of_relisting(state: State, command: commands.RelistInstrument) -> Forecast:

@@ -55,7 +55,8 @@ def test_a_click_meant_for_freeze_lifts_no_freeze_that_has_just_appeared(open_pa
     expect(unfreeze).to_be_disabled()
     freeze.hover()
     call(admin, "POST", f"{path}/freeze", reason="fraud", **fields)
-    expect(freeze).to_be_disabled()
+    expect(unfreeze).to_be_enabled()
+    expect(freeze).to_be_enabled(enabled=subject == "account")  # an account's freeze can be made stricter
     page.mouse.down()
     page.mouse.up()
     expect(unfreeze).to_be_enabled()

@@ -474,3 +474,16 @@ async def confirm_after_events(office, rng, trade_ids, kind, body):
     assert reply.is_success == actual[0].is_within(shown), (kind, body, shown, actual[0], reply.text)
     assert reply.is_success or is_outdated(reply)
     return "executed" if reply.is_success else "asked again"
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+async def test_a_mistake_that_a_colleague_has_corrected_since_the_preview_asks_again(tmp_path, sign):
+    async with open_office(tmp_path) as office:
+        account_id = office.traders[0]
+        body = {"account_id": account_id, "amount": 45 * sign, "reason": "typo", "corrects": 2, "request_id": "mine"}
+
+        def colleague(mistake_index):
+            return lambda _: office.node.apply(commands.AdjustCash(account_id, 20 * sign * YUAN, "a", mistake_index))
+
+        assert is_outdated(await office.confirm("cash", body, await office.token("cash", body), colleague(2)))
+        await data(office.confirm("cash", body, await office.token("cash", body), colleague(20)))

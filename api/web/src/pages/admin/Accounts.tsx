@@ -255,7 +255,6 @@ function One({ id }: { id: string }) {
               <Panel title="freeze">
                 <Form
                   action="freeze"
-                  disabled={frozen}
                   send={changeBlock('freeze')}
                   fields={[
                     {
