@@ -40,7 +40,7 @@ def test_a_stop_between_the_settlement_price_and_the_market_waits(tmp_path, step
 @pytest.mark.parametrize(("distance", "reaches"), [(-5, True), (-4, False), (5, False)])
 def test_both_sides_of_the_quote_must_have_reached_the_stop(sign, distance, reaches):
     tick = SimpleNamespace(last_price=100 + 50 * sign, volume=0, bid_price=95, ask_price=105)
-    assert has_reached(tick, SimpleNamespace(sign=sign, price=100 + distance * sign)) == reaches
+    assert has_reached(tick, SimpleNamespace(sign=sign, price=100 + distance * sign, overdue_index=0)) == reaches
 
 
 def test_a_recording_without_volume_still_triggers_stops(tmp_path):

@@ -144,3 +144,48 @@ def test_a_stop_does_not_see_the_ticks_before_the_history_that_placed_it():
     market.start(acting(actions), ["ru"], *WAIT, lambda _: actions.append(place), *WAIT)
     assert not actions
     assert market.held.total() == 3
+
+
+def test_a_stop_loss_keeps_the_price_at_which_an_opposite_stop_went_first():
+    class Adder(holder(99)):
+        def on_start(self):
+            super().on_start()
+            self.submit_stop("ru", "BUY", "OPEN", 1, 1_020)
+
+    def rebound_with_the_order(new, submit=Products.submit):
+        order = submit(market, new)
+        if new.volume == 1:
+            market.move("ru", 30)
+        return order
+
+    def swing(_):
+        market.flash("ru", 30)
+        market.move("ru", -30)
+
+    market = Products()
+    market.submit = rebound_with_the_order
+    market.start(Adder, ["ru"], *WAIT, swing, *WAIT)
+    assert [trade.volume for trade in market.traded] == [4, 1, 3]
+
+
+def test_opposite_stops_that_were_reached_during_a_bars_callback_fire_one_by_one():
+    class Breakout(Strategy):
+        def on_start(self):
+            self.submit_stop(COPPER, "BUY", "OPEN", 1, 1_020)
+            self.submit_stop(COPPER, "SELL", "OPEN", 1, 980)
+
+        def on_fill(self, fill):
+            self.cancel_all()
+
+        def on_tick(self, tick):
+            if swings:
+                swings.clear()
+                market.flash("cu", 30)
+                market.flash("cu", -30)
+                self.history(COPPER, 1)
+                self._trader.fire_stops(self._trader.watches[COPPER])  # as it does after `on_bar`
+
+    swings = []
+    market = Products()
+    market.start(Breakout, [COPPER], *WAIT, swings.append, *WAIT)
+    assert +market.held == {(COPPER, "BUY"): 1}

@@ -30,7 +30,7 @@ from qaexchange.strategy.bookmarks import Bookmark
 from qaexchange.strategy.conflicts import Conflicts
 from qaexchange.strategy.due_bars import DueBars, Row, period_end_ns
 from qaexchange.strategy.holdings import Holdings
-from qaexchange.strategy.host import NEVER, Change, Request, Roll, Trigger, Watch
+from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.instrument_edits import InstrumentEdits
 from qaexchange.strategy.listener import Listener
 from qaexchange.strategy.marks import Marks
@@ -137,17 +137,6 @@ def _as(kind: type[T], body: object) -> T:
 def _strategy_tick(body: models.Tick) -> Tick:
     tick = _as(Tick, body)
     return tick if tick.volume else before_first_trade(tick, float(body.pre_close))
-
-
-def _due_signs(triggers: Iterable[Trigger]) -> tuple[int, ...]:
-    """Return the directions whose stops may fire now. The one that a skipped tick has reached first goes alone, because
-    its fill may cancel the others.
-    """
-    overdue = [(trigger.overdue_index, trigger.sign) for trigger in triggers if trigger.overdue_index]
-    if not overdue:
-        return 1, -1
-    _, first_sign = min(overdue)
-    return (first_sign,)
 
 
 def _named_contract(name: str, found: models.Instrument) -> Contract:
@@ -647,8 +636,7 @@ class Live:
             current = _strategy_tick(tick)
             if any(has_reached(current, stop) for stop in trader.triggers(watch)) and self._is_open(tick):
                 watch.tick = current
-                signs = _due_signs(trader.triggers(watch))
-                trader.fire_stops(watch, signs)
+                signs = trader.fire_stops(watch)
                 for trigger in trader.triggers(watch):
                     if trigger.sign in signs:
                         trigger.overdue_index = 0

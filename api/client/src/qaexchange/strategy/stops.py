@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
 from qaexchange.strategy.host import Change, Trigger, Watch
@@ -27,6 +28,23 @@ def has_reached(tick: Tick, trigger: Trigger) -> bool:
         return True
     trailing_quote = tick.bid_price if trigger.sign > 0 else tick.ask_price
     return trailing_quote is not None and (trailing_quote - trigger.price) * trigger.sign >= 0
+
+
+def take_turn(tick: Tick, triggers: Collection[Trigger]) -> tuple[int, ...]:
+    """Return the directions whose stops may fire now.
+
+    The one that a skipped tick has reached first goes alone, because its fill may cancel the others. Those that this
+    tick reaches become overdue, so that they keep their turn.
+    """
+    overdue = [(trigger.overdue_index, trigger.sign) for trigger in triggers if trigger.overdue_index]
+    if not overdue:
+        return 1, -1
+    _, first_sign = min(overdue)
+    last_index, _ = max(overdue)
+    for trigger in triggers:
+        if trigger.sign != first_sign and not trigger.overdue_index and has_reached(tick, trigger):
+            trigger.overdue_index = last_index + 1
+    return (first_sign,)
 
 
 class Stops:

@@ -40,7 +40,7 @@ from qaexchange.strategy.records import (
     time_of,
 )
 from qaexchange.strategy.rolling import Rolling, overlap
-from qaexchange.strategy.stops import Stops, has_reached
+from qaexchange.strategy.stops import Stops, has_reached, take_turn
 
 NAMES_SHOWN: Final = 10
 STOP_LOTS_MAX: Final = 10**6
@@ -229,10 +229,12 @@ class Trader:
         if watch.carry or (watch.target is not None and watch.target != watch.position):
             self.pursue(watch)
 
-    def fire_stops(self, watch: Watch, signs: Collection[int] = (1, -1)) -> None:
+    def fire_stops(self, watch: Watch) -> Collection[int]:
+        """Fire the stops that the market has reached. Return the directions whose turn it was."""
         tick = watch.tick  # it may have come during a slow query, after the one that is being delivered
         if self.before_stops:
             self.before_stops()
+        signs = take_turn(tick, self.triggers(watch))
         for key, trigger in list(watch.triggers.items()):
             reached = key in watch.triggers and has_reached(tick, trigger)
             if reached and trigger.sign in signs and self.host.quote(watch, trigger.sign > 0) is not None:
@@ -241,6 +243,7 @@ class Trader:
             for guard in self.delayed_rolls.due_guards(watch):
                 if guard.sign in signs:
                     guard.fire(guard.stop)
+        return signs
 
     def triggers(self, watch: Watch) -> Collection[Trigger]:
         """Return the triggers that a contract's prices can fire, including those of a delayed roll."""
