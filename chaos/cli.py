@@ -316,6 +316,7 @@ def attach(
     faults = None if file is None else load(file, [node.name for node in loaded.nodes])
     if faults is not None or confirm is not None or not _is_open_to_all(loaded):
         _confirm_cluster(loaded, confirm, has_faults=faults is not None)
+        running_config(load_config(config))  # another cluster may have taken an address while the user was asked
     try:
         token = _admin_token(loaded, user)
     except RequestFailed as error:  # its own exit status would stand for a violation

@@ -114,6 +114,8 @@ def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
 
 def _adjustments_for(account: Account, mistake_index: int) -> list[int]:
     """Return the log indexes of the recent adjustments that have corrected a mistake."""
+    if not mistake_index:
+        return []
     remark = messages.encode(messages.Message("remark_adjustment_of", index=mistake_index, reason=""))
     prefix = remark.removesuffix('"}}')  # up to the reason's text
     return [flow.index for flow in cash_flows.newest_first(account) if flow.moved.remark.startswith(prefix)]

@@ -214,7 +214,7 @@ _BY_CODE: Final[dict[int, type[ClientError]]] = {
     NO_QUORUM: Unavailable, OUTCOME_UNKNOWN: OutcomeUnknown, OVERLOADED: Unavailable, 7005: BadRequest,
     7006: Conflict, 7007: Unavailable, 7008: Conflict, 7009: Unavailable, 7010: Conflict, 7011: Unavailable,
     6030: NotFound, 6031: Conflict, 6032: Conflict, 6034: Conflict, 6035: Conflict, CONTEST_NOT_FOUND: NotFound,
-    6022: Conflict, 6023: Conflict, 6024: Conflict, 6025: Conflict, 6102: Conflict,
+    6022: Conflict, 6023: Conflict, 6024: Conflict, 6025: Conflict, 6026: Conflict, 6102: Conflict,
     9001: Unauthenticated, 9002: Unauthenticated, 9003: BadRequest,
     9004: RateLimited, 9005: Unavailable, 9006: Forbidden, 9007: NotFound, 9008: BadRequest, 9009: BadRequest,
     9010: Forbidden, 9011: Unavailable, 9012: Unauthenticated, 9013: NotFound, 9014: RateLimited,
