@@ -5,6 +5,7 @@ import re
 import socket
 import subprocess
 import sys
+import time
 
 import pytest
 import trio
@@ -53,6 +54,9 @@ def test_the_simulated_market_and_a_recording_leave_no_quotes(open_page, market,
     terminal.close()
     page.get_by_role("button", name="Stop and remove its quotes").click()
     expect(page.get_by_text("Not running.")).to_be_visible()
+    deadline = time.monotonic() + TIMEOUT_MS / 1000
+    while bids() and time.monotonic() < deadline:  # the leader withdraws the quotes in steps, after the stop
+        time.sleep(0.1)
     assert bids() == []
 
     play = [
