@@ -44,7 +44,7 @@ from node.exchange.machine import Machine
 from node.views.exchange_identity import identity_of
 
 NOW: Final = "now"
-_CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?(?:-r([0-9a-f]{1,4})(?:-(U[0-9]+))?)?")
+_CURSOR: Final = re.compile(r"([0-9]{1,18})-([0-9]{1,19})(?:-([0-9a-f]{12}))?(?:-r([0-9a-f]{1,4}))?")
 # A cursor has a bit for each of these tables that its reader could see in full. Add new tables only at the end.
 _RESTRICTED: Final = (
     "orders", "fills", "funds", "order_fees", "positions", "statements", "corrections", "accounts", "users",
@@ -65,7 +65,7 @@ async def changes(call: Call) -> Result:
     reader = _Reader(call)
     reader.select()
     rights = reader.rights
-    _check_rights(query, rights, call.principal.user_id)
+    _check_rights(query, rights)
     try:
         page = await _read(call, reader)
     except QueryRefused as refused:
@@ -85,9 +85,7 @@ async def changes(call: Call) -> Result:
             await pacing.pace()
         pieces.append(big_integers.rewritten(piece) if query.big_integers == "text" else piece)
     rows = msgspec.Raw(b"[%b]" % b",".join(pieces))
-    cursor = _format_cursor(
-        call.context.machine, page.last, rights, call.principal.user_id if query.after == NOW else ""
-    )
+    cursor = _format_cursor(call.context.machine, page.last, rights)
     return Result({"changes": rows, "cursor": cursor, "has_more": page.has_more})
 
 
@@ -120,12 +118,10 @@ class _Reader:
         return self._selection
 
 
-def _check_rights(query: ChangesQuery, rights: int, user_id: str) -> None:
+def _check_rights(query: ChangesQuery, rights: int) -> None:
     """Raise ApiError if the cursor would pass over rows that its earlier reader could see, and the caller cannot."""
     match = _CURSOR.fullmatch(query.after)
     if match is None or match[4] is None or query.allow_gaps:
-        return
-    if match[5] not in (None, user_id):  # another user's starting point, from which nothing was read yet
         return
     lost = int(match[4], 16) & ~rights
     wanted = _tables(query.tables) or TABLES
@@ -195,19 +191,14 @@ def _selection(scope: Scope, names: list[str]) -> Selection:
     return selection
 
 
-def _format_cursor(machine: Machine, entry: Cursor, rights: int, starter: str) -> str:
-    """Format a cursor. A recording's clock repeats its times after a restore, so the cursor then has the identity.
-
-    `starter` is the user who asked for `now`, if any.
-    """
+def _format_cursor(machine: Machine, entry: Cursor, rights: int) -> str:
+    """Format a cursor. A recording's clock repeats its times after a restore, so the cursor then has the identity."""
     index, time_ns = entry
     text = f"{index}-{time_ns}"
     if machine.playback.recorded_time and entry != START:
         text += f"-{identity_of(machine)}"
     if rights and machine.rules.cursors_have_rights:  # nodes of 0.20.0 reject this part
         text += f"-r{rights:x}"
-        if starter:
-            text += f"-{starter}"
     return text
 
 

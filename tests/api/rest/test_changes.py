@@ -284,17 +284,6 @@ async def test_the_sqlite_example_resumes_after_a_crash_in_a_page(tmp_path, monk
         assert db.execute("SELECT DISTINCT price FROM fills").fetchall() == [("70000.0000",)]
 
 
-async def test_a_trader_may_start_where_a_back_end_starts_but_not_continue_its_copy(node):
-    await node.apply(*(RaiseRules(rules.level) for rules in LEVELS[node.machine.rules.level :]))
-    root, _ = await node.add_trader("root", role=Role.ADMIN)
-    alice, hers = await node.add_trader("alice")
-    start = (await page(node, root, after="now"))["cursor"]
-    await node.apply(Deposit(hers, 5 * YUAN, "wire-1"))
-    assert len((await page(node, alice, after=start, tables="funds"))["changes"]) == 1
-    later = (await page(node, root, after=start))["cursor"]
-    assert (await page(node, alice, 403, after=later))["name"] == "CHANGES_HIDDEN"
-
-
 @pytest.mark.parametrize("level", [15, 16])
 async def test_a_cursor_does_not_skip_the_accounts_that_its_reader_has_lost(node, level):
     await node.apply(*(RaiseRules(rules.level) for rules in LEVELS[node.machine.rules.level : level]))
