@@ -93,6 +93,8 @@ def survives(root: Path, operation: int, end: Literal["killed", "power loss", "t
         with lit(fuse):
             try:
                 stage.run_until(lambda: stage.installed == [behind] and stage.agreed())
+                stage.trade(1)  # the first entry after the install can meet a crash too
+                stage.run_until(stage.agreed)
             except Killed:
                 if end != "killed":
                     rng = random.Random(operation) if end == "torn" else None
