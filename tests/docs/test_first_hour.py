@@ -62,7 +62,7 @@ def programs_in(page):
 
 
 def follow_readme(reader, readme, qaexchange):
-    first_steps = readme[readme.index("## First steps") : readme.index("<details>")]
+    first_steps = readme[readme.index("## First steps") : readme.index("## Features")]
     buy, close, change, kill = map(Step, re.findall(r"```sh\n(.*?)```", first_steps, re.DOTALL))
     (bought,) = reader.run("readme", "buy", [buy])
     assert "Filled" in bought
