@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from qaexchange.requests import NewOrder
 from qaexchange.strategy import Strategy
 from tests.api.client.restarts.market import Products, month_of
 
@@ -248,3 +249,105 @@ def test_an_exit_during_a_roll_closes_the_lots_that_it_names(name, left):
     market = Products()
     market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), sell, *WAIT, resume, *WAIT)
     assert +market.held == left
+
+
+@pytest.mark.parametrize("lots", [1, 2, 3])
+@pytest.mark.parametrize("fall", [0, 30])
+def test_an_exit_at_the_tick_of_the_roll_or_a_stop_leaves_a_named_months_own_lots(fall, lots):
+    def sell(_):
+        actions.append(lambda strategy: strategy.submit("ru", "SELL", "CLOSE", lots))
+        resume(market)
+        market.move("ru", -fall)
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), sell, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (2, 0 if fall else 3 - lots)
+
+
+@pytest.mark.parametrize("lots", [1, 2, 3])
+def test_a_stop_counts_the_exit_that_the_strategy_has_just_sent_to_a_named_month(lots):
+    def buy(_):
+        actions.append(lambda strategy: strategy.submit(OLD, "BUY", "OPEN", 3))
+
+    def sell(_):
+        actions.append(lambda strategy: strategy.submit("ru", "SELL", "CLOSE", lots))
+        market.move("ru", -30)
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *WAIT, suspend_and_roll, *WAIT, buy, *WAIT, sell, *WAIT, resume, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 3}
+
+
+@pytest.mark.parametrize("lots", [1, 3])
+def test_a_stop_cancels_the_products_exit_that_rests_in_a_named_month(lots):
+    def sell(strategy):
+        assert strategy.submit("ru", "SELL", "CLOSE", lots, 1_200).instrument_id == OLD
+        market.move("ru", -10)  # before the order arrives
+
+    def resume_and_sell(_):
+        resume(market)
+        actions.append(sell)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), resume_and_sell, move(-30), move(60), *WAIT]
+    market.start(acting(actions), ["ru", OLD], *steps)
+    assert not actions
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+def trade_by_hand(market, direction, lots):
+    offset = "OPEN" if direction == "BUY" else "CLOSE"
+    market.submit(NewOrder("", OLD, direction, offset, lots, client_order_id="by-hand"))
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    ("direction", "lots", "staying", "rolled"),
+    [("SELL", 1, 1, 3), ("SELL", 2, 0, 3), ("SELL", 4, 0, 1), ("BUY", 1, 3, 3)],
+)
+def test_a_manual_trade_changes_a_named_months_own_lots_first(direction, lots, staying, rolled, restarts):
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), lambda _: trade_by_hand(market, direction, lots)]
+    if restarts:
+        market.start(acting(actions), ["ru", OLD], *steps[:-1], Products.kill)
+        trade_by_hand(market, direction, lots)
+        steps = []
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (staying, rolled)
+
+
+def test_a_named_months_take_profit_that_fills_while_the_run_is_down_leaves_the_products_lots_their_stop():
+    def take_profit(_):
+        actions.append(lambda strategy: strategy.submit(OLD, "SELL", "CLOSE", 2, 1_010))
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), take_profit, *WAIT, Products.kill)
+    market.move("ru", 10)
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT, move(-40), *WAIT)
+    assert not +market.held
+
+
+@pytest.mark.parametrize(("cause", "rolled"), [("roll", 3), ("stop", 0), ("exit", 2)])
+def test_the_products_last_order_before_a_kill_leaves_a_named_months_own_lots(cause, rolled):
+    def submit(new):
+        Products.submit(market, new)
+        market.kill()
+
+    def sell(_):
+        actions.append(lambda strategy: strategy.submit("ru", "SELL", "CLOSE", 1))
+
+    def arm(_):
+        market.patch.setattr(market, "submit", submit)
+
+    actions = []
+    market = Products()
+    last_step = {"roll": resume, "stop": move(-30), "exit": sell}[cause]
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), arm, last_step, *WAIT)
+    assert market.held[OLD, "BUY"] < 5
+    market.start(type("Actor", (Strategy,), {"on_start": lambda _: None}), ["ru", OLD], resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (2, rolled)

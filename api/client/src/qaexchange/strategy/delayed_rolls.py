@@ -79,6 +79,21 @@ class DelayedRolls:
             move.reached = {guard for guard in guards if has_reached(old.tick, guard)}
         return [guard for guard in guards if guard in move.reached]
 
+    def closing_lots(self, old: Watch) -> int:
+        """Return the lots that the product's roll, stops and exits are closing in its old month."""
+        move = self._trader.rolling.moves.get(old)
+        if move is None or old is not move.old:
+            return 0
+        uncancelled = self._trader.closing_orders(old.contract.instrument_id, "BUY" if old.carry > 0 else "SELL")
+        orders = [*move.exits, old.order] if old.order else move.exits
+        # A pending order arrives before its cancel.
+        live = (order for order in orders if order in uncancelled or order.status == "Pending")
+        return sum(order.volume - order.filled_volume for order in live)
+
+    def product_share(self, old: Watch, volume: int) -> int:
+        """Return the part of `volume` that a product may close in its old month. A named month's own lots stay."""
+        return max(0, min(volume, abs(old.carry) - self.closing_lots(old))) if old.named else volume
+
 
 def _fire(new: Watch, key: object, trigger: Trigger, stop: Any) -> None:
     if new.triggers.get(key) is trigger:  # an earlier stop's callback may have cancelled it

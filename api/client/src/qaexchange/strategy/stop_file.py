@@ -55,6 +55,7 @@ class Saved(msgspec.Struct):
     instruments: list[str] = []  # empty in the files of 0.20.0 and earlier
     mains: dict[str, str] = {}  # the month of each product that rolls only because the strategy has ordered in it
     staying: dict[str, int] = {}  # by each named month that a roll has yet to leave, the lots that do not roll
+    leaving: dict[str, int] = {}  # likewise, the lots that the product's live orders are closing
 
     @property
     def is_empty(self) -> bool:

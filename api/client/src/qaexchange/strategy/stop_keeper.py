@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from qaexchange import models
 from qaexchange.strategy import idle_runs
+from qaexchange.strategy.host import Watch
 from qaexchange.strategy.live_host import LiveHost
 from qaexchange.strategy.products import product_key
 from qaexchange.strategy.records import Order, is_expiry
@@ -58,6 +59,7 @@ class StopKeeper:
         if after_error and len(stops) < len(self._file.content.stops):
             return  # a callback may have failed between `cancel_all` and its new stop
         marks = self._host.marks
+        named = self._named_months_in_roll()
         saved = Saved(
             stops=stops,
             bookmark=self._host.reader.bookmark,
@@ -71,7 +73,8 @@ class StopKeeper:
             rolling=self._owner.rolling_positions(),
             instruments=marks.instruments,
             mains=self._mains_to_save(),
-            staying=self._staying_lots(),
+            staying={old.month: old.position + old.carry for old in named},
+            leaving={old.month: self._trader.delayed_rolls.closing_lots(old) for old in named},
         )
         self._file.write(saved)
 
@@ -85,10 +88,9 @@ class StopKeeper:
                 mains[key] = watch.contract.instrument_id
         return mains
 
-    def _staying_lots(self) -> dict[str, int]:
-        """Return the lots that each named month holds beside those that have yet to roll out of it."""
+    def _named_months_in_roll(self) -> list[Watch]:
         former = (old for product in self._trader.products.values() for old in product.former)
-        return {old.month: old.position + old.carry for old in former if old.named and old.carry}
+        return [old for old in former if old.named and old.carry]
 
     # Restoring
 
@@ -120,9 +122,22 @@ class StopKeeper:
             if key in saved_months or key in self._file.content.rolling or (product.code and not product.main.named):
                 self._trader.traded(key)
             for old in product.former:
-                staying = overlap(self._file.content.staying.get(old.month, 0), -old.carry)
+                staying = overlap(self._staying_lots(old), -old.carry)
                 old.carry += staying
                 product.main.carry -= staying
+
+    def _staying_lots(self, old: Watch) -> int:
+        """Return a named month's own lots. Every trade since the save changes them, except those of the product."""
+        saved, reader = self._file.content, self._host.reader
+        if old.month not in saved.staying:
+            return 0
+        later = reader.trades_after(saved.bookmark, complete=True)
+        trades = [trade for trade in later if trade.instrument_id == old.month]
+        traded = sum(trade.volume if trade.direction == "BUY" else -trade.volume for trade in trades)
+        direction = "BUY" if old.carry > 0 else "SELL"
+        closes = (trade for trade in trades if trade.offset != "OPEN" and trade.direction == direction)
+        left = min(saved.leaving.get(old.month, 0), sum(trade.volume for trade, _ in reader.own_trades(closes)))
+        return saved.staying[old.month] + traded - (left if direction == "BUY" else -left)
 
     def restore(self, owner: StopOwner | None = None) -> None:
         """Place the saved stops whose lots are still held, and print what became of each."""

@@ -83,7 +83,7 @@ class Stops:
                     self._skip_opening(watch, stop)
                     return
                 name = move.old.contract.instrument_id
-                if move.old.named and not (volume := min(volume, self._uncovered_lots(move))):
+                if not (volume := self._claim_lots(move, volume)):
                     return
             volume = min(volume, sum(trader.host.lots(name, direction == "SELL")))
             if not volume:
@@ -101,12 +101,13 @@ class Stops:
         if name != stop.instrument_id:
             trader.rolling.note_exit(watch, order)
 
-    def _uncovered_lots(self, move: Move) -> int:
-        """Return the lots that have yet to roll, and that neither the roll nor a stop is closing."""
-        orders = [order for order in move.exits if order in self.sent]
-        if move.old.order is not None:
-            orders.append(move.old.order)
-        return max(0, abs(move.old.carry) - sum(order.volume - order.filled_volume for order in orders))
+    def _claim_lots(self, move: Move, volume: int) -> int:
+        """Return the part of `volume` that a stop may close in the old month. Cancel the resting exits in its way."""
+        share = self._trader.delayed_rolls.product_share
+        for order in move.exits:
+            if order.status != "Pending" and order not in self.sent and share(move.old, volume) < volume:
+                self._trader.cancel(order)
+        return share(move.old, volume)
 
     def _skip_opening(self, watch: Watch, stop: Order) -> None:
         """Count the lots that a roll has closed as the stop's, so that the new month does not open them."""

@@ -553,7 +553,9 @@ class Trader:
         watch, volume = self.traded(name), _whole("volume", volume)
         ordered = watch.contract.instrument_id
         if watch.carry and offset in ("CLOSE", "CLOSEYESTERDAY"):
-            watch, price = self.rolling.route(watch, direction, volume, price)
+            month, price_there = self.rolling.route(watch, direction, volume, price)
+            if month is not watch and self.delayed_rolls.product_share(month, volume) == volume:
+                watch, price = month, price_there
         name = watch.contract.instrument_id
         if price is None:  # a MARKET order reserves margin at the price limit, which is huge if the data has none
             new = NewOrder("", name, direction, offset, volume, msgspec.UNSET, "FIVELEVEL", "IOC")
@@ -640,6 +642,9 @@ class Trader:
             watch.carry = 0
         if self._moves and watch in self._moves:
             missing = self.rolling.allowed(watch, missing)
+            if watch.target is None and watch is self._moves[watch].old:
+                lots = self.delayed_rolls.product_share(watch, abs(missing))
+                missing = lots if missing > 0 else -lots
         if not missing:
             return
         if watch.order is not None or (price := self.host.quote(watch, missing > 0)) is None:
