@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from qaexchange import errors
-from qaexchange.strategy import Strategy, StrategyError, live, retries
+from qaexchange.strategy import Strategy, StrategyError, live, retries, stop_guard
 from qaexchange.strategy.records import SHANGHAI
 from tests.api.client.test_live_strategy import NAME, Client, run
 
@@ -24,8 +24,9 @@ def at(text):
 
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch):
-    for name in ("RETRY_S", "STOPS_WAIT_S", "EXIT_WAIT_S"):
+    for name in ("RETRY_S", "EXIT_WAIT_S"):
         monkeypatch.setattr(live, name, 0)
+    monkeypatch.setattr(stop_guard, "STOPS_WAIT_S", 0)
     for name in ("POLL_S", "FIRST_PAUSE_S"):
         monkeypatch.setattr(retries, name, 0.001)
 

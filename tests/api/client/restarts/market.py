@@ -8,7 +8,7 @@ from types import SimpleNamespace as Body
 import pytest
 
 from qaexchange import errors
-from qaexchange.strategy import live, retries
+from qaexchange.strategy import live, retries, stop_guard
 from qaexchange.strategy.records import MINUTE_NS
 from tests.api.client.restarts.model import START_PRICE
 from tests.api.client.test_saved_stops import Killed, Market
@@ -71,7 +71,7 @@ class Products(Market):
         """Run a strategy. Each step is a function of the market, and is followed by a tick of every contract."""
         outer_script, self.script = self.script, list(steps)
         with pytest.MonkeyPatch.context() as self.patch, suppress(Killed):
-            self.patch.setattr(live, "STOPS_WAIT_S", 0)
+            self.patch.setattr(stop_guard, "STOPS_WAIT_S", 0)
             self.patch.setattr(live, "Listener", lambda _, *arguments: Feed(self, *arguments))
             self.patch.setattr(live.Live, "_listen", listen_to_script)
             self.patch.setattr(retries, "repeat_query", self._answer_late)

@@ -11,12 +11,10 @@ import threading
 import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from datetime import date, timedelta
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from typing import Any, Final, TypeVar
 
-import httpx
 import msgspec
 from msgspec import UNSET
 
@@ -33,8 +31,10 @@ from qaexchange.strategy.holdings import Holdings
 from qaexchange.strategy.host import NEVER, Change, Request, Roll, Watch
 from qaexchange.strategy.instrument_edits import InstrumentEdits
 from qaexchange.strategy.listener import Listener
+from qaexchange.strategy.live_records import record_of, strategy_tick
+from qaexchange.strategy.main_contracts import MainContracts
 from qaexchange.strategy.marks import Marks
-from qaexchange.strategy.products import Product, evening_ns
+from qaexchange.strategy.products import Product
 from qaexchange.strategy.records import (
     MINUTE_NS,
     Bar,
@@ -45,15 +45,13 @@ from qaexchange.strategy.records import (
     Funds,
     Order,
     StrategyError,
-    Tick,
-    before_first_trade,
 )
 from qaexchange.strategy.roll_prices import LiveHistory, read_prices
 from qaexchange.strategy.run_log import RunLog, log_wait
 from qaexchange.strategy.stop_file import StopFile
+from qaexchange.strategy.stop_guard import StopGuard
 from qaexchange.strategy.stop_keeper import StopKeeper
-from qaexchange.strategy.stop_owner import StopOwner, lots_by_side
-from qaexchange.strategy.stops import has_reached
+from qaexchange.strategy.stop_owner import StopOwner
 from qaexchange.strategy.synced_files import SyncedFiles
 from qaexchange.strategy.terms import CurrentTerms
 from qaexchange.strategy.trader import Trader, checked_period
@@ -65,8 +63,6 @@ NAME_LENGTH_MAX: Final = 64
 RETRY_S: Final = 1.0
 HISTORY_TIMEOUT_S: Final = 120.0  # a busy node answers queries of the history last
 ROLL_CHECK_S: Final = 10.0  # an expired main contract sends no tick that would prompt a check
-STOPS_WAIT_S: Final = 1.0  # for a bar, whose callback may move them as in a backtest
-SKIPPED_MAX: Final = 100_000  # ticks that are kept for the stops while the run is busy
 EXIT_WAIT_S: Final = 5.0  # for a query, after Ctrl-C
 ON_STOP_WAIT_S: Final = 30.0  # the same in `on_stop`, which may need the answer to close a position
 PLAYED_OPEN_NS: Final = 1_000_000  # a recorded bar's open trades this long after its start
@@ -130,48 +126,21 @@ def _may_be_new_day(old: models.Tick, new: models.Tick) -> bool:
     return new.volume < old.volume or new.pre_close != old.pre_close or new.pre_open_interest != old.pre_open_interest
 
 
-def _as(kind: type[T], body: object) -> T:
-    return msgspec.convert(body, kind, from_attributes=True)
-
-
-def _strategy_tick(body: models.Tick) -> Tick:
-    tick = _as(Tick, body)
-    return tick if tick.volume else before_first_trade(tick, float(body.pre_close))
-
-
 def _named_contract(name: str, found: models.Instrument) -> Contract:
     """Raise NotFound for the short name of an ended contract, as an order does. The run would wait for ever."""
     if name.casefold() != found.instrument_id.casefold() and found.status in ("expired", "delisted"):
         problem = f"{name!r} is {found.status}; name a listed contract or a product"
         raise errors.NotFound(problem, code=1007, name="INSTRUMENT_NOT_FOUND")
-    return _as(Contract, found)
+    return record_of(Contract, found)
 
 
 def _bars(instrument_id: str, rows: Sequence[Row]) -> list[Bar]:
     traded = (row for row in rows if row["volume"])
-    return [_as(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in traded]
+    return [record_of(Bar, row | {"instrument_id": instrument_id, "start_ns": row["timestamp"]}) for row in traded]
 
 
 class _Interrupted(BaseException):
     """The user has ended the run while it waited for a query."""
-
-
-class _Postponed(Strategy):
-    """Collects fills, orders and held ticks while the strategy is inside a callback."""
-
-    def __init__(self) -> None:
-        self.events: deque[Fill | Order | Tick] = deque()
-
-    def on_tick(self, tick: Tick) -> None:
-        self.events.append(tick)
-
-    def on_fill(self, fill: Fill) -> None:
-        self.events.append(fill)
-
-    def on_order(self, order: Order) -> None:
-        if order in self.events:  # it is updated in place
-            self.events.remove(order)
-        self.events.append(order)
 
 
 class Live:
@@ -192,8 +161,7 @@ class Live:
         self._log = log or RunLog()
         self._client, self.account_id = client, account_id
         self._patient = client.with_options(timeout_s=HISTORY_TIMEOUT_S)
-        self._follows_rolls = roll
-        self._rolls: dict[str, list[Roll]] = {}
+        self._mains = MainContracts(client, account_id, self._ask, self.now_ns, follows_rolls=roll)
         self._rolls_checked = (0, 0.0)  # the market's minute, and the real time in units of ROLL_CHECK_S
         names = strategy.instruments
         if not names and (playback := self._ask(client.playback)).state in ("playing", "paused"):
@@ -220,11 +188,6 @@ class Live:
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
         self._conflicts = Conflicts(self._trader, self.marks.run, self.reader.mark_of)
         self._sharing = own_account.SharingWarning(self, self._trader, client)
-        self._postponed = _Postponed()
-        self._guards_stops = False  # slow queries check the stops meanwhile
-        self._skipped = deque[models.Tick](maxlen=SKIPPED_MAX)  # the socket's thread adds to it
-        self._has_overdue_stops = False
-        self._advanced_at = 0.0  # the real time at which the current ticks arrived
         self._delivered_ticks: dict[str, models.Tick] = {}
         self._previous_ticks: dict[str, models.Tick] = {}
         self.has_held_bars = False
@@ -235,6 +198,14 @@ class Live:
         self._now_ns = 0
         self._seen = defaultdict[str, tuple[int, int]](lambda: (-1, 0))  # the log index and time of the newest tick
         self._open_until_ns = defaultdict[str, int](int)
+        self._guard = StopGuard(
+            self._trader,
+            self._seen,
+            read_tick=self._tick,
+            is_open=self._is_open,
+            refresh=self._refresh,
+            execute=self._execute,
+        )
 
     def _exchange_id(self) -> str:
         """Identify the exchange by the real time of the user's registration. Addresses change, and ids repeat."""
@@ -294,7 +265,7 @@ class Live:
         with self._file.claimed(), trader.running(), self._stopped_by_signals(), suppress(_Interrupted):
             self._read_file(is_account_chosen=is_account_chosen)
             try:
-                self._guards_stops = not step  # a stepped market waits for the strategy
+                self._guard.is_on = not step  # a stepped market waits for the strategy
                 self._begin()
                 with suppress(_Interrupted):
                     self._step(step) if step else self._listen()
@@ -378,7 +349,7 @@ class Live:
             pass
         self.stops.follow_products()
         trader = self._trader
-        self._advanced_at = time.monotonic()
+        self._guard.note_ticks()
         self._inherit(earlier)
         if not self._is_template:  # its adapter restores the stops once `pos` is known
             self._cancel_earlier(order_id for order_id in earlier if order_id not in trader.placed)
@@ -447,7 +418,7 @@ class Live:
         watches = self._trader.watches
         while not self._stopping:
             known = len(watches)
-            with Listener(self._client, self._followed(), self._skipped.append).running() as listener:
+            with Listener(self._client, self._followed(), self._guard.skipped.append).running() as listener:
                 while not self._stopping and len(watches) == known:
                     self._advance(*listener.wait())
 
@@ -457,27 +428,27 @@ class Live:
         return sorted(name for name, watch in trader.watches.items() if watch.key or watch.position or watch in mains)
 
     def _advance(self, ticks: Sequence[models.Tick], account_changed: bool) -> None:
-        self._advanced_at = time.monotonic()
+        self._guard.note_ticks()
         for tick in ticks:
             index, time_ns = self._seen[tick.instrument_id]
             if tick.log_index < index and tick.time_ns > time_ns:
                 raise StrategyError(f"the log went back to entry {tick.log_index}. {RESTORED}")
         self._now_ns = max([self._now_ns, *(tick.time_ns for tick in ticks)])
-        self._mark_overdue_stops()
+        self._guard.mark_overdue()
         if account_changed:
             self._refresh()
         self._terms.renew_if_due()
         if self._roll(ticks):
             ticks = self._renewed(ticks)
         if ticks:
-            self._fire_overdue_stops()
+            self._guard.fire_overdue()
         fresh = {}
         self._delivered_ticks.clear()
         for tick in ticks:
             name = tick.instrument_id
             if tick.log_index > self._seen[name][0] and self._is_open(tick):
                 self._seen[name] = tick.log_index, tick.time_ns
-                fresh[self._trader.watches[name]] = _strategy_tick(tick)
+                fresh[self._trader.watches[name]] = strategy_tick(tick)
                 self._delivered_ticks[name] = tick
                 if _may_be_new_day(self._previous_ticks.get(name, tick), tick):
                     self._trader.expect_bars()  # a settlement closes bars at any time
@@ -489,14 +460,15 @@ class Live:
                 self._trader.fire_stops(watch)
         if self.has_held_bars:
             self._trader.expect_bars()
-        self._deliver_postponed()
+        self._guard.deliver_postponed()
         self._execute()
 
     def _renewed(self, ticks: Sequence[models.Tick]) -> list[models.Tick]:
         """Return the current ticks of all followed contracts, and skip the older ones."""
         current = {name: self._tick(name) for name in self._followed()}
-        self._skipped.extend(tick for tick in ticks if tick.log_index < current.get(tick.instrument_id, tick).log_index)
-        self._mark_overdue_stops()
+        older = (tick for tick in ticks if tick.log_index < current.get(tick.instrument_id, tick).log_index)
+        self._guard.skipped.extend(older)
+        self._guard.mark_overdue()
         return list(current.values())
 
     def _roll(self, ticks: Sequence[models.Tick]) -> bool:
@@ -505,7 +477,7 @@ class Live:
             self._rolls_checked,
             (self._now_ns // MINUTE_NS, time.monotonic() // ROLL_CHECK_S),
         )
-        if checked == self._rolls_checked or not self._may_have_rolled():
+        if checked == self._rolls_checked or not self._mains.may_have_changed(self._trader.products.values()):
             return False
         products = self._trader.products
         rolls = {key: self.rolls(key) for key in products}
@@ -523,16 +495,16 @@ class Live:
         waiting_ticks = list(ticks)
 
         def guard() -> None:
-            self._skipped.extend(waiting_ticks)
+            self._guard.skipped.extend(waiting_ticks)
             waiting_ticks.clear()
-            self._guard()
+            self._guard.check()
 
         history = LiveHistory(partial(self._klines, guard=guard), self.day_prices)
         while unpriced := next(self._unpriced_rolls(rolls), None):  # a fill's callback may place another stop
             product, old, roll = unpriced
             product.known_prices[old, roll] = read_prices(history, old, roll)
-            self._mark_overdue_stops()
-            self._fire_overdue_stops()
+            self._guard.mark_overdue()
+            self._guard.fire_overdue()
 
     def _unpriced_rolls(self, rolls: Mapping[str, list[Roll]]) -> Iterator[tuple[Product, str, Roll]]:
         for key, mains in rolls.items():
@@ -542,47 +514,8 @@ class Live:
                 for old, roll in product.unpriced(mains):
                     yield product, old, roll
 
-    def _may_have_rolled(self) -> bool:
-        """Return False if no product needs a roll. One request checks them all, as ticks and stops wait meanwhile."""
-        products = self._trader.products.values()
-        if not self._follows_rolls or len(products) < 2:
-            return self._follows_rolls
-        mains = {contract.instrument_id for contract in self._ask(self._client.instruments, main=True)}
-        return any(product.main.contract.instrument_id not in mains for product in products)
-
-    @contextmanager
-    def unguarded(self) -> Iterator[None]:
-        """Trigger no stop during the block's queries, which price the stops in a new month."""
-        guards_stops = self._guards_stops
-        self._guards_stops = False
-        try:
-            yield
-        finally:
-            self._guards_stops = guards_stops
-
-    def _read_rolls(self, product: str) -> list[Roll]:
-        known = self._rolls.get(product)
-        try:
-            main = self._client.instrument(product).instrument_id
-        except errors.NotFound:
-            if known is None:
-                raise
-            return known  # all months have expired
-        if known and known[-1][1] == main:
-            return known
-        try:
-            answer = self._client._http.get(f"{self._client.leader_url}/t/md/main_contracts.json")
-        except httpx.TransportError as error:
-            raise errors.Unavailable(f"cannot read the main contracts: {error}") from None
-        if not answer.is_success and answer.status_code in (429, 502, 503, 504):
-            raise errors.Unavailable(f"cannot read the main contracts: HTTP {answer.status_code}")
-        rolls = []
-        for text, name in answer.json().get(product, ()) if answer.is_success else ():
-            first = date.fromisoformat(text)
-            rolls.append((evening_ns(first - timedelta(3 if first.weekday() == 0 else 1)), name))
-        if rolls and rolls[-1][1] == main:
-            return rolls
-        return [*known, (self._now_ns, main)] if known else [(0, main)]  # as after a delisting
+    def unguarded(self) -> AbstractContextManager[None]:
+        return self._guard.paused()
 
     def _is_open(self, tick: models.Tick) -> bool:
         name = tick.instrument_id
@@ -609,88 +542,13 @@ class Live:
         began_at = time.monotonic()
 
         def meanwhile() -> None:
-            now = time.monotonic()
-            if self._stopping and now >= began_at + self._exit_wait_s:
+            if self._stopping and time.monotonic() >= began_at + self._exit_wait_s:
                 log_wait("stopping without the answer to a query, so the strategy may have missed bars")
                 raise _Interrupted
-            if guard and self._guards_stops and not self._stopping and now >= self._advanced_at + STOPS_WAIT_S:
+            if guard and not self._stopping and self._guard.is_due():
                 guard()
 
         return retries.repeat_query(query, log_wait, meanwhile)
-
-    def _guard(self) -> None:
-        """Trigger the stops that the market has reached, and report fills, which may need new stops."""
-        trader = self._trader
-        trader.requests = 0
-        self._mark_overdue_stops()
-        self._deliver_postponed()
-        if trader.placed:
-            self._refresh()
-        self._fire_stops([watch for watch in trader.watches.values() if trader.triggers(watch)])
-
-    def _fire_stops(self, watches: Sequence[Watch]) -> None:
-        """Trigger the stops of some contracts at their current prices, and send the orders."""
-        trader = self._trader
-        for watch in watches:
-            tick = self._tick(watch.contract.instrument_id)
-            current = _strategy_tick(tick)
-            if any(has_reached(current, stop) for stop in trader.triggers(watch)) and self._is_open(tick):
-                watch.tick = current
-                signs = trader.fire_stops(watch)
-                for trigger in trader.triggers(watch):
-                    if trigger.sign in signs:
-                        trigger.overdue_index = 0
-        self._execute()
-
-    def _mark_overdue_stops(self) -> None:
-        """Show the skipped ticks to the stops. Call this before the strategy learns of newer prices or fills, because
-        the stops that it then places must not see those ticks.
-        """
-        trader = self._trader
-        while self._skipped:
-            skipped = self._skipped.popleft()
-            seen_index, _ = self._seen[skipped.instrument_id]
-            triggers = trader.triggers(trader.watches[skipped.instrument_id])
-            if not triggers or skipped.log_index <= seen_index or not skipped.volume:  # an auction's book is crossed
-                continue
-            tick = _strategy_tick(skipped)
-            for trigger in triggers:
-                quote = tick.ask_price if trigger.sign > 0 else tick.bid_price
-                if quote is not None and has_reached(tick, trigger):
-                    trigger.overdue_index = trigger.overdue_index or skipped.log_index
-                    self._has_overdue_stops = True
-
-    def _fire_overdue_stops(self) -> None:
-        if self._has_overdue_stops:
-            trader = self._trader
-            watches = trader.watches.values()
-            overdue = [watch for watch in watches if any(trigger.overdue_index for trigger in trader.triggers(watch))]
-            self._has_overdue_stops = bool(overdue)  # their market may be closed
-            self._fire_stops(overdue)
-
-    def _guard_in_callback(self) -> None:
-        """Like `_guard`, but the strategy hears of the results after its current callback."""
-        trader = self._trader
-        if not any(watch.triggers for watch in trader.watches.values()):
-            self._skipped.clear()
-            return
-        strategy = trader.strategy
-        trader.strategy = self._postponed
-        try:
-            self._guard()
-        finally:
-            trader.strategy = strategy
-
-    def _deliver_postponed(self) -> None:
-        strategy = self._trader.strategy
-        while self._postponed.events and strategy is not self._postponed:
-            event = self._postponed.events.popleft()
-            if isinstance(event, Fill):
-                strategy.on_fill(event)
-            elif isinstance(event, Tick):
-                strategy.on_tick(event)
-            else:
-                strategy.on_order(event)
 
     def _execute(self) -> None:
         while self._requests:
@@ -712,8 +570,8 @@ class Live:
                     self._trader.reject(order, error.message)
                 continue
             tick = self._tick(order.instrument_id)  # the strategy's own orders cause no tick
-            self._mark_overdue_stops()
-            self._trader.watches[order.instrument_id].tick = _strategy_tick(tick)
+            self._guard.mark_overdue()
+            self._trader.watches[order.instrument_id].tick = strategy_tick(tick)
             self._seen[order.instrument_id] = tick.log_index, tick.time_ns
             self._refresh()
         self.stops.save()
@@ -738,10 +596,10 @@ class Live:
 
     def _refresh(self) -> None:
         """Read the orders, and then the fills, so that no order is reported as filled before its fills."""
-        self._deliver_postponed()
+        self._guard.deliver_postponed()
         trader, changes = self._trader, self._orders()
         trades = self._new_trades(complete=True)
-        fills = [_as(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
+        fills = [record_of(Fill, one) for one in trades if one.instrument_id in trader.watches and not one.busted]
         trader.rolling.lots_after = self.stops.count(trade for trade in trades if not trade.busted)
         trader.report(fills, changes)
         self.stops.save()
@@ -793,34 +651,20 @@ class Live:
         return watch.tick.ask_price if buying else watch.tick.bid_price
 
     def rolls(self, product: str) -> list[Roll]:
-        if self._follows_rolls:
-            self._rolls[product] = self._ask(self._read_rolls, product)
-        elif product not in self._rolls:
-            rolls = self._ask(self._read_rolls, product)
-            self._rolls[product] = self._until_held_month(rolls)
-        return self._rolls[product]
-
-    def _until_held_month(self, rolls: list[Roll]) -> list[Roll]:
-        """Return the main contracts up to the first one in which the account has lots, or else all."""
-        positions = self._ask(self._client.positions, self.account_id)
-        held_months = {month for month, _ in +lots_by_side(positions)}
-        for place, (_, month) in enumerate(rolls):
-            if month in held_months:
-                return rolls[: place + 1]
-        return rolls
+        return self._mains.rolls(product)
 
     def contract(self, instrument_id: str) -> Contract:
-        return _as(Contract, self._ask(self._client.instrument, instrument_id))
+        return record_of(Contract, self._ask(self._client.instrument, instrument_id))
 
     def day_prices(self, instrument_id: str) -> DayPrices:
-        return _as(DayPrices, self._ask(self._client.instrument, instrument_id))
+        return record_of(DayPrices, self._ask(self._client.instrument, instrument_id))
 
     def funds(self) -> Funds:
-        return _as(Funds, self._ask(self._client.account, self.account_id))
+        return record_of(Funds, self._ask(self._client.account, self.account_id))
 
     def book(self, instrument_id: str, depth: int) -> Book:
         book = self._ask(self._client.orderbook, instrument_id, depth=depth)
-        self._mark_overdue_stops()
+        self._guard.mark_overdue()
         return Book(*([(float(level.price), level.volume) for level in side] for side in (book.bids, book.asks)))
 
     def lots(self, instrument_id: str, long: bool) -> tuple[int, int]:
@@ -837,20 +681,20 @@ class Live:
                 if bar.instrument_id == instrument_id:
                     return self.bars_before(instrument_id, period, count, bar.start_ns + 1)
         bars = self._klines(instrument_id, period=period, start_ns=start_ns, limit=count)
-        self._mark_overdue_stops()
+        self._guard.mark_overdue()
         return bars
 
     def bars_before(self, instrument_id: str, period: str, count: int, end_ns: int) -> list[Bar]:
         return self._klines(instrument_id, period=period, end_ns=end_ns - 1, limit=count)
 
     def _klines(self, instrument_id: str, *, guard: Callable[[], None] | None = None, **query: Any) -> list[Bar]:
-        rows = self._rows(partial(self._patient.klines, instrument_id, **query), guard or self._guard_in_callback)
+        rows = self._rows(partial(self._patient.klines, instrument_id, **query), guard or self._guard.check_in_callback)
         return _bars(instrument_id, rows)
 
     def _due_bars(self, instrument_id: str, period: Any, count: int, start_ns: int, *, for_all_bars: bool) -> list[Bar]:
         """Return the bars that trading has followed. The others wait, because a restart would find them still due."""
         query = partial(self._patient.klines, instrument_id, period=period, start_ns=start_ns, limit=count)
-        rows = self._rows(query, self._guard)
+        rows = self._rows(query, self._guard.check)
         if not rows:
             return []
         ticks = self._delivered_ticks
@@ -873,7 +717,7 @@ class Live:
 
     def _ticks_since(self, instrument_id: str, start_ns: int) -> list[Row]:
         query = partial(self._patient.tick_history, instrument_id, start_ns=start_ns)
-        return self._rows(query, self._guard_in_callback)
+        return self._rows(query, self._guard.check_in_callback)
 
     def _rows(self, query: Callable[[], models.QueryResult], guard: Callable[[], None]) -> list[Row]:
         answer = self._query(query, guard)
