@@ -189,3 +189,28 @@ def test_opposite_stops_that_were_reached_during_a_bars_callback_fire_one_by_one
     market = Products()
     market.start(Breakout, [COPPER], *WAIT, swings.append, *WAIT)
     assert +market.held == {(COPPER, "BUY"): 1}
+
+
+@pytest.mark.parametrize("change", [30, -10])
+def test_a_stop_loss_sees_the_tick_that_waits_for_an_overdue_stop(change):
+    """The market has recovered when the run reads the price for the overdue stop."""
+
+    class Adder(holder(99)):
+        def on_start(self):
+            super().on_start()
+            self.submit_stop("ru", *(("BUY", "OPEN", 1, 1_020) if change > 0 else ("SELL", "CLOSE", 1, 990)))
+
+    def rebound(*arguments, positions=Products.positions):
+        if market.prices["ru"] < 1_000:
+            market.move("ru", 30)
+            market.index += 1
+        return positions(market, *arguments)
+
+    def swing(_):
+        market.flash("ru", change)
+        market.move("ru", -30)
+
+    market = Products()
+    market.positions = rebound
+    market.start(Adder, ["ru"], *WAIT, swing, *WAIT)
+    assert not +market.held

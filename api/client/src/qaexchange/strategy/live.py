@@ -441,7 +441,7 @@ class Live:
         if self._roll(ticks):
             ticks = self._renewed(ticks)
         if ticks:
-            self._guard.fire_overdue()
+            self._guard.fire_overdue(ticks)
         fresh = {}
         self._delivered_ticks.clear()
         for tick in ticks:

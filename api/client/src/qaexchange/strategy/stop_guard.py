@@ -127,12 +127,15 @@ class StopGuard:
                     trigger.overdue_index = trigger.overdue_index or skipped.log_index
                     self._has_overdue_stops = True
 
-    def fire_overdue(self) -> None:
+    def fire_overdue(self, waiting: Sequence[models.Tick] = ()) -> None:
+        """Fire the overdue stops. Their orders outdate the `waiting` ticks, so the other stops see those first."""
         if self._has_overdue_stops:
             trader = self._trader
             watches = trader.watches.values()
             overdue = [watch for watch in watches if any(trigger.overdue_index for trigger in trader.triggers(watch))]
             self._has_overdue_stops = bool(overdue)  # their market may be closed
+            self.skipped.extend(tick for tick in waiting if trader.watches[tick.instrument_id] in overdue)
+            self.mark_overdue()
             self._fire(overdue)
 
     def check_in_callback(self) -> None:
