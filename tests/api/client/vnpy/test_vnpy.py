@@ -84,7 +84,7 @@ def test_cta_strategies_run_in_a_backtest(tmp_path: Path) -> None:
 
 
 def test_a_template_restarts_at_any_point_of_a_roll_or_with_other_products(tmp_path: Path) -> None:
-    run_with(BOTH_ENGINES, tmp_path, "roll_restarts.py edited_templates.py slow_history.py")
+    run_with(BOTH_ENGINES, tmp_path, "roll_restarts.py edited_templates.py slow_history.py warm_ups.py")
 
 
 @pytest.mark.timeout(900)

@@ -6,7 +6,7 @@ at the price without that gap. A guard fires the stop itself, so the strategy se
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -25,13 +25,12 @@ class DelayedRolls:
 
     def __init__(self, trader: Trader) -> None:
         self._trader = trader
-        self.send_remainders: Callable[[Watch], None] = lambda _: None  # of a vn.py template's triggered stops
 
     def before_roll(self, old: Watch) -> None:
         """Let the stops that have triggered go on at the old month's tick, because the new month may have none."""
         move = self._trader.rolling.moves.get(old)
         if move and old is move.old:
-            self.send_remainders(old)
+            self._trader.send_remainders(old)
 
     def review(self, priced: Collection[Watch]) -> list[Move]:
         """Return the delayed rolls of the months that have just had a price and their turn to trade."""

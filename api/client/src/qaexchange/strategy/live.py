@@ -186,6 +186,7 @@ class Live:
         self._trader.print_line = self._log.print_line
         self._trader.due_bars = partial(self._due_bars, for_all_bars=False)
         self._trader.due_all_bars = partial(self._due_bars, for_all_bars=True)
+        self._due = DueBars(self._trader, client, self._ask, self._ticks_since)
         self._conflicts = Conflicts(self._trader, self.marks.run, self.reader.mark_of)
         self._sharing = own_account.SharingWarning(self, self._trader, client)
         self._delivered_ticks: dict[str, models.Tick] = {}
@@ -351,15 +352,14 @@ class Live:
         trader = self._trader
         self._guard.note_ticks()
         self._inherit(earlier)
-        if not self._is_template:  # its adapter restores the stops once `pos` is known
+        if not self._is_template:  # its adapter restores the stops once `pos` is known, and then finds the bars
             self._cancel_earlier(order_id for order_id in earlier if order_id not in trader.placed)
             self.stops.restore()
-        due = DueBars(trader, self._client, self._ask, self._ticks_since)
-        self._find_first_bars(due)  # the market may open during `on_start`
-        trader.history_end_ns = due.history_end_ns
+            self.find_first_bars()
+        trader.history_end_ns = self._due.history_end_ns
         trader.start()
         trader.history_end_ns = None
-        self._find_first_bars(due)  # `on_start` may have chosen the period
+        self.find_first_bars()  # `on_start` may have chosen the period
         self._refresh()
         self._execute()
 
@@ -401,8 +401,8 @@ class Live:
         self._own.update(self.inherited)
         trader.submitted.update(self.inherited)
 
-    def _find_first_bars(self, due: DueBars) -> None:
-        trader = self._trader
+    def find_first_bars(self) -> None:
+        trader, due = self._trader, self._due
         for watch in trader.watches.values():
             if trader.takes_bars:
                 watch.bar_start_ns = due.first_start_ns(watch, for_all_bars=False)
@@ -516,6 +516,13 @@ class Live:
 
     def unguarded(self) -> AbstractContextManager[None]:
         return self._guard.paused()
+
+    def reporting_at_once(self) -> AbstractContextManager[None]:
+        return self._guard.reporting_at_once()
+
+    def poll_stops(self) -> None:
+        if not self._stopping:
+            self._guard.poll()
 
     def _is_open(self, tick: models.Tick) -> bool:
         name = tick.instrument_id

@@ -34,8 +34,17 @@ class LiveHost(Host, Protocol):
     def restore_stops(self, owner: StopOwner) -> None:
         """Place a template's saved stops, once its `pos` is known."""
 
+    def find_first_bars(self) -> None:
+        """Decide which bars are still due. Call this before the warm-up, because the market may open during it."""
+
     def plays_bars(self, instrument_id: str) -> bool:
         """Return True if a contract plays recorded bars."""
 
     def unguarded(self) -> AbstractContextManager[None]:
         """Trigger no stop during the block's queries."""
+
+    def reporting_at_once(self) -> AbstractContextManager[None]:
+        """Report fills and orders even during the block's queries, and not only after the current callback."""
+
+    def poll_stops(self) -> None:
+        """Check the stops if the current callback has kept them waiting. Most calls return at once."""

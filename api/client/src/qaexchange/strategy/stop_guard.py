@@ -20,6 +20,7 @@ from qaexchange.strategy.stops import has_reached
 from qaexchange.strategy.trader import Trader
 
 STOPS_WAIT_S: Final = 1.0  # for a bar, whose callback may move them as in a backtest
+CHECK_S: Final = 0.25  # between the checks of `poll`
 SKIPPED_MAX: Final = 100_000  # ticks that are kept for the stops while the run is busy
 
 
@@ -65,7 +66,9 @@ class StopGuard:
         self.is_on = False  # slow queries check the stops meanwhile
         self.skipped = deque[models.Tick](maxlen=SKIPPED_MAX)  # the socket's thread adds to it
         self._postponed = _Postponed()
+        self._postpones = True
         self._has_overdue_stops = False
+        self._next_poll_at = 0.0
         self._advanced_at = 0.0  # the real time at which the current ticks arrived
 
     def note_ticks(self) -> None:
@@ -85,6 +88,21 @@ class StopGuard:
         finally:
             self.is_on = was_on
 
+    @contextmanager
+    def reporting_at_once(self) -> Iterator[None]:
+        """Postpone no fill or order during the block's queries."""
+        self._postpones = False
+        try:
+            yield
+        finally:
+            self._postpones = True
+
+    def poll(self) -> None:
+        """Check the stops now and then, during a callback that computes for a long time."""
+        if self.is_due() and time.monotonic() >= self._next_poll_at:
+            self.check_in_callback()
+            self._next_poll_at = time.monotonic() + CHECK_S
+
     def check(self) -> None:
         """Trigger the stops that the market has reached, and report fills, which may need new stops."""
         trader = self._trader
@@ -93,7 +111,16 @@ class StopGuard:
         self.deliver_postponed()
         if trader.placed:
             self._refresh()
+        self._send_remainders()
         self._fire([watch for watch in trader.watches.values() if trader.triggers(watch)])
+
+    def _send_remainders(self) -> None:
+        trader = self._trader
+        for watch in filter(trader.has_remainders, list(trader.watches.values())):
+            tick = self._read_tick(watch.contract.instrument_id)
+            if self._is_open(tick):
+                watch.tick = strategy_tick(tick)
+                trader.send_remainders(watch)
 
     def _fire(self, watches: Sequence[Watch]) -> None:
         """Trigger the stops of some contracts at their current prices, and send the orders."""
@@ -141,11 +168,12 @@ class StopGuard:
     def check_in_callback(self) -> None:
         """Like `check`, but the strategy hears of the results after its current callback."""
         trader = self._trader
-        if not any(watch.triggers for watch in trader.watches.values()):
+        if not any(watch.triggers or trader.has_remainders(watch) for watch in trader.watches.values()):
             self.skipped.clear()
             return
         strategy = trader.strategy
-        trader.strategy = self._postponed
+        if self._postpones:
+            trader.strategy = self._postponed
         try:
             self.check()
         finally:

@@ -86,6 +86,9 @@ class Trader:
         self.reads_prices = True  # False: it takes only `on_bar`, sets no target, and asks for no price or money
         self.rolled_lots: Callable[[Watch, Watch], int] = lambda old, _: old.position + old.expired + old.carry
         self.adjusts_prices = False  # a vn.py template needs the gap of every roll
+        # A vn.py adapter replaces these. A remainder is what a template's triggered stop has yet to trade.
+        self.has_remainders: Callable[[Watch], bool] = lambda _: False
+        self.send_remainders: Callable[[Watch], None] = lambda _: None
         self._names: dict[str, Watch] = {}
         self._codes: dict[str, Product] = {}  # the names that stand for a product
         self._mains: dict[Watch, Product] = {}  # the contracts that are watched only for a product

@@ -23,6 +23,7 @@ from qaexchange.vnpy.legs import Adapter, Leg, assigns, is_empty, rounded, time_
 from qaexchange.vnpy.live_data import LiveData
 from qaexchange.vnpy.restored_stops import TemplateStops, end_restored
 from qaexchange.vnpy.variables import Variables
+from qaexchange.vnpy.warm_up import Backlog, PollingBars, polling
 
 # Reading a member of an enum is slow, and most templates replace their stops at every bar.
 _LONG: Final = Direction.LONG
@@ -50,16 +51,29 @@ class CtaAdapter(Adapter):
         if len(self._engines) == 1:
             vars(self)["on_bar"] = self._engines[0].on_bar  # saves a call for each bar
         for engine in self._engines:
-            engine.initialize()
+            engine.load()
         self.begin_trading()
         self._trader.reads_prices = not self.only_bars
         if self.live:
-            self.live.begin([[engine] for engine in self._engines])
+            self.live.adopt_orders()
         if isinstance(host, LiveHost):
-            host.restore_stops(TemplateStops(self, [engine.variables for engine in self._engines]))
+            with host.reporting_at_once():  # the engines' backlogs keep them from the templates
+                host.restore_stops(TemplateStops(self, [engine.variables for engine in self._engines]))
+                host.find_first_bars()
+                self._start_templates()
+        else:
+            self._start_templates()
+
+    def _start_templates(self) -> None:
+        for engine in self._engines:
+            engine.initialize()
+        if self.live:
+            self.live.begin([[engine] for engine in self._engines])
         for engine in self._engines:
             engine.template.on_start()
             engine.template.trading = True
+        for engine in self._engines:
+            engine.catch_up()
 
     def on_stop(self) -> None:
         for engine in self._engines:
@@ -82,26 +96,45 @@ class _Engine(Leg):
         self._shown_stops: dict[str, StopOrder] = {}  # with adjusted prices, which a roll must not shift
         self.capital = adapter.capital
         self.template = adapter.kind(self, adapter.kind.__name__, self.vt_symbol, dict(adapter.setting))
+        self._first_pos = 0.0
+        self._backlog: Backlog | None = None
         self.variables = Variables(self.template, [self])
+
+    def load(self) -> None:
+        """Find the template's position. Until `catch_up`, its orders and trades wait in the backlog."""
+        variables = self.variables
+        variables.load(lambda values, _: values["pos"])
+        variables.is_starting = True
+        self._first_pos = variables.saved.get("pos", self.watch.position) + variables.missed_lots[self]
+        self._backlog = Backlog(self._first_pos)
 
     def initialize(self) -> None:
         template = self.template
-        self.variables.load(lambda values, _: values["pos"])
         template.on_init()
         self.variables.apply_edit()
         self.takes_orders = not is_empty(template.on_order)
         template.inited = True
-        template.pos = self.watch.position
         for name, value in self.variables.saved.items():
             setattr(template, name, value)
-        template.pos += self.variables.missed_lots[self]
+        template.pos = self._first_pos
+
+    def catch_up(self) -> None:
+        """Tell the started template what its saved stops have done meanwhile."""
+        while self._backlog and self._backlog.calls:
+            self._backlog.calls.popleft()()
+        self._backlog = None
+        self.variables.is_starting = False
 
     @property
     def pos(self) -> float:
-        return self.template.pos  # type: ignore[no-any-return]
+        return (self._backlog or self.template).pos
 
     def set_pos(self, lots: float) -> None:
-        self.template.pos = lots
+        if self._backlog:
+            self._backlog.pos = lots
+            self._backlog.calls.append(partial(setattr, self.template, "pos", lots))
+        else:
+            self.template.pos = lots
 
     def save(self) -> None:
         self.variables.save()
@@ -115,9 +148,19 @@ class _Engine(Leg):
             self.adapter.live.add_bars(self, [self.bar_data(bar, time_of(bar.start_ns), self.scale)])
 
     def on_order(self, order: OrderData) -> None:
-        self.template.on_order(order)
+        if self._backlog:
+            self._backlog.calls.append(lambda: self.template.on_order(order))
+        else:
+            self.template.on_order(order)
 
     def on_trade(self, trade: TradeData) -> None:
+        if self._backlog:
+            self._backlog.pos += trade.volume if trade.direction is _LONG else -trade.volume
+            self._backlog.calls.append(partial(self._show_trade, trade))
+        else:
+            self._show_trade(trade)
+
+    def _show_trade(self, trade: TradeData) -> None:
         self.template.pos += trade.volume if trade.direction is _LONG else -trade.volume  # it may set `pos` itself
         self.template.on_trade(trade)
 
@@ -194,8 +237,12 @@ class _Engine(Leg):
                     self._end_stop(name, _CANCELLED)
 
     def load_bar(self, vt_symbol: str, days: int, interval: Interval, *_: object) -> list[BarData]:
-        start = time_of(self.trader.host.now_ns()) - timedelta(days)
-        return list(takewhile(lambda bar: bar.datetime >= start, self.history(interval)))[::-1]
+        host = self.trader.host
+        start = time_of(host.now_ns()) - timedelta(days)
+        newest_first = takewhile(lambda bar: bar.datetime >= start, self.history(interval))
+        if self._backlog and isinstance(host, LiveHost):
+            return PollingBars(list(polling(newest_first, host.poll_stops))[::-1], host.poll_stops)
+        return list(newest_first)[::-1]
 
     def load_tick(self, vt_symbol: str, days: int, callback: Callable[..., None]) -> list[TickData]:
         self.write_log("load_tick returns nothing: the history has only bars")

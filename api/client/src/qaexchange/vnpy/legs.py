@@ -179,7 +179,8 @@ class Adapter(Strategy):
         trader.rolled_lots = self._roll
         trader.adjusts_prices = bool(self.adjust)
         trader.rolling.by_side = True
-        trader.delayed_rolls.send_remainders = self._send_remainders
+        trader.has_remainders = self._has_remainders
+        trader.send_remainders = self._send_remainders
         trader.takes_ticks = not self.only_bars
         for name, leg in list(self.legs.items()):
             trader.traded(name)
@@ -195,8 +196,12 @@ class Adapter(Strategy):
         self.legs |= dict.fromkeys(names, leg)
         return leg.roll(old, new)
 
-    def _send_remainders(self, old: Watch) -> None:
-        self.legs[old.contract.instrument_id].orders.send_remainders(old.tick, old)
+    def _has_remainders(self, month: Watch) -> bool:
+        leg = self.legs.get(month.contract.instrument_id)
+        return bool(leg and leg.orders.unfinished and (month is leg.watch or month.carry))
+
+    def _send_remainders(self, month: Watch) -> None:
+        self.legs[month.contract.instrument_id].orders.send_remainders(month.tick, month)
 
     def on_tick(self, tick: Tick) -> None:
         leg = self.legs[tick.instrument_id]

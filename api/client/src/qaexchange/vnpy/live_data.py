@@ -57,8 +57,11 @@ class LiveData:
                 self._undecided.update(legs)
         self._stop_unused_bars()
         self._announce()
+
+    def adopt_orders(self) -> None:
+        """Give the legs the orders of earlier runs that are still live."""
         for order in self._host.inherited:
-            if leg := adapter.legs.get(order.instrument_id):
+            if leg := self._adapter.legs.get(order.instrument_id):
                 self._inherited.setdefault(leg, []).append(leg.orders.adopt(order))
 
     def _stop_unused_bars(self) -> None:

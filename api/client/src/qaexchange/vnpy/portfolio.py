@@ -30,6 +30,7 @@ class PortfolioAdapter(Adapter):
         kind: Any = self.kind
         host = self._trader.host
         if isinstance(host, LiveHost):
+            host.find_first_bars()
             ignores_ticks = is_empty(kind.on_tick) and not assigns(kind, "on_tick")
             self.live = LiveData(self, host, PortfolioBarGenerator, ignores_ticks=ignores_ticks)
         self.only_bars |= kind.on_tick is StrategyTemplate.on_tick  # it would never see a price
@@ -39,6 +40,7 @@ class PortfolioAdapter(Adapter):
         self.begin_trading()
         if self.live:
             self.live.begin([self._legs])
+            self.live.adopt_orders()
         else:
             self._trader.takes_all_bars = self.only_bars
         self._trader.day_player = self._play_day if self.only_bars else None

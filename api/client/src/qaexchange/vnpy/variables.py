@@ -106,6 +106,7 @@ class Variables:
         self.saved: dict[str, Any] = {}  # the values to restore, after `load`
         self.missed_lots = Counter[Leg]()  # to add to the saved `pos`: missed fills, less the lots that stay closed
         self.new_legs = list(legs)  # those without a saved `pos`, which take the account's position
+        self.is_starting = False  # a `CtaTemplate` lacks its saved values, but its stops may trade already
         self._start = Bookmark(0)
 
     def load(self, lots_of: LotsOf) -> None:
@@ -247,6 +248,8 @@ class Variables:
             positions = [_Position(leg, state, float(lots[leg] or 0)) for leg, state in pairs.items()]
             bookmark = msgspec.convert(saved.get("bookmark", {"time_ns": saved["time_ns"]}), Bookmark)  # from 0.16.0
             earlier = dict(saved.get("parameters", self._parameters))  # from 0.17.0
+            for name in saved.get("edited", ()):  # the last run ended before it had applied that edit
+                earlier.pop(name, None)
         except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
             raise StrategyError(f"cannot read {path}: {error}; {afresh}") from None
         self._replay(host, bookmark, positions)
@@ -320,7 +323,6 @@ class Variables:
             return
         if self._trader.rolling.unseen:  # the roll is ahead of the bookmark; a save follows the last fill
             return
-        names = [name for name in self._template.variables if name not in ("inited", "trading")]
         bookmark = self._start
         if fill := self._legs[0].adapter.last_fill:
             bookmark = Bookmark(fill.time_ns, fill.instrument_id, fill.trade_id)
@@ -328,8 +330,12 @@ class Variables:
             "bookmark": msgspec.to_builtins(bookmark),
             "legs": msgspec.to_builtins([_state_of(leg) for leg in self._legs]),
             "parameters": self._parameters,
-            "variables": _storable({name: getattr(self._template, name, None) for name in names}),
         }
+        if self.is_starting:
+            saved |= {"variables": self.saved | {"pos": self._legs[0].pos}, "edited": self._edited}
+        else:
+            names = [name for name in self._template.variables if name not in ("inited", "trading")]
+            saved["variables"] = _storable({name: getattr(self._template, name, None) for name in names})
         content = json.dumps(saved)
         if only_changes and content == self._written:
             return
