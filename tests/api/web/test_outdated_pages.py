@@ -76,7 +76,7 @@ def test_a_colleagues_freeze_and_limit_stay(open_page, market):
     field.fill("50")
     call(admin, "PUT", f"{path}/limits", order_volume=2)
     field.press("Enter")
-    expect(page.locator("main")).to_contain_text("someone else has just changed the same limit")
+    expect(page.locator("output.wrong").last).to_contain_text("someone else has just changed the same limit")
     expect(field).to_have_value("2")
 
 

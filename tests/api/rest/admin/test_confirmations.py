@@ -322,7 +322,7 @@ def test_a_confirmed_change_still_works_in_steps():
 
 
 class Observed(NamedTuple):
-    """What a command has done."""
+    """The effects of an applied command."""
 
     orders: set
     liquidations: set

@@ -19,7 +19,7 @@ import { AccountPositions, AccountStatements, AccountTrades, AccountTransactions
 import { badgeColumn, toneOfStatus } from './Badge'
 import { ownerOf } from './People'
 import { changedValues } from './changedValues'
-import { RecordForm, valuesOf, type Edit } from './RecordForm'
+import { ChangedMeanwhile, RecordForm, valuesOf, type Edit } from './RecordForm'
 
 const statusOf = ({ status }: AccountRow) => t(status === 'closed' ? 'accountClosed' : (status as Word))
 
@@ -184,7 +184,7 @@ function One({ id }: { id: string }) {
     const newer = changedValues(valuesOf(limitFields(current)), valuesOf(limitFields(shown)))
     if (Object.keys(changes).some((name) => name in newer)) {
       refetch()
-      return t('limitChangedMeanwhile')
+      throw new ChangedMeanwhile(t('limitChangedMeanwhile'))
     }
     return send('PUT', `/admin/accounts/${id}/limits`)(limitChanges(changes) as Values)
   }

@@ -1,5 +1,5 @@
 /** A form for a route that replaces a whole record. It keeps what a colleague has changed meanwhile. */
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import { t } from '../../core/words'
 import { Form, type Field, type Values } from '../../parts/Form'
 import { changedValues } from './changedValues'
@@ -19,12 +19,16 @@ interface Props<T> {
   wide?: boolean
 }
 
+/** Thrown by `save` if a colleague has changed an edited field. The form then shows the current record. */
+export class ChangedMeanwhile extends Error {}
+
 export const valuesOf = (fields: Field[]): Values =>
   Object.fromEntries(fields.map(({ name, value }) => [name, value ?? '']))
 
 /** The form follows `record` until the user starts to edit, and again once the form is submitted. */
 export function RecordForm<T>({ record, fields, read, save, wide = false }: Props<T>) {
   const [edited, setEdited] = useState<T>()
+  const box = useRef<HTMLDivElement>(null)
   const shown = edited ?? record
   const shownFields = fields(shown)
   const send = async (values: Values, proof: Values) => {
@@ -36,9 +40,21 @@ export function RecordForm<T>({ record, fields, read, save, wide = false }: Prop
     setEdited(undefined)
     return message
   }
+  const discardOutdatedEdit = (error: unknown) => {
+    if (error instanceof ChangedMeanwhile) {
+      setEdited(undefined)
+      box.current?.querySelector('form')?.reset()
+    }
+    throw error
+  }
   return (
-    <div onInput={() => setEdited(shown)}>
-      <Form action="update" wide={wide} fields={shownFields} send={send} />
+    <div ref={box} onInput={() => setEdited(shown)}>
+      <Form
+        action="update"
+        wide={wide}
+        fields={shownFields}
+        send={(values, proof) => send(values, proof).catch(discardOutdatedEdit)}
+      />
     </div>
   )
 }
