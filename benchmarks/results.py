@@ -352,7 +352,8 @@ _BARS: Final = (
     "The minute bars are four months of rebar, the daily ones six years of an index future, and the ten years random. "
     "The rows from start to result compare the elapsed time of `DoubleMaStrategy` in new processes, with imports, "
     "loading and statistics. A first run also reads a CSV file into our cache, or into vn.py's SQLite database. "
-    "The numbers of fills differ a little, because [the rules differ](../docs/backtest.md#vnpy-strategies)."
+    "The numbers of fills differ a little, because "
+    "[the rules differ](../docs/backtest-reference.md#differences-from-vnpys-backtesters)."
 )
 _TICKS: Final = (
     "Snapshots of rubber per CPU second, compiled, and their ratios. More is better, except for memory. "
