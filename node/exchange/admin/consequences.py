@@ -100,7 +100,7 @@ def _of_cancel(state: State, command: commands.CancelByAdministrator) -> Forecas
 def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
     plan = corrections.plan_adjustment(state, command)
     account = state.accounts[plan.account_id]
-    known = _values(_adjustments_for(account, plan.corrects_index))
+    known = _values(_newest_adjustment(account))
     if plan.amount_units > 0:
         return Forecast(known)
     known += _numbered(ORDER, plan.order_ids)
@@ -112,13 +112,13 @@ def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
     return Forecast(known)
 
 
-def _adjustments_for(account: Account, mistake_index: int) -> list[int]:
-    """Return the log indexes of the recent adjustments that have corrected a mistake."""
-    if not mistake_index:
-        return []
-    remark = messages.encode(messages.Message("remark_adjustment_of", index=mistake_index, reason=""))
-    prefix = remark.removesuffix('"}}')  # up to the reason's text
-    return [flow.index for flow in cash_flows.newest_first(account) if flow.moved.remark.startswith(prefix)]
+def _newest_adjustment(account: Account) -> list[int]:
+    """Return the log index of an account's newest adjustment, if any. It may have corrected the same mistake."""
+    for flow in cash_flows.newest_first(account):
+        remark = messages.decode(flow.moved.remark)
+        if remark is not None and remark.code in ("remark_adjustment", "remark_adjustment_of"):
+            return [flow.index]
+    return []
 
 
 def _of_relisting(state: State, command: commands.RelistInstrument) -> Forecast:
@@ -221,7 +221,8 @@ def _of_instrument(state: State, command: commands.ModifyInstrument) -> Forecast
 
 
 def _of_product(state: State, command: commands.ModifyProduct) -> Forecast:
-    return of_revisions(state, [revisions.revise(one.month, one.in_force) for one in products.plan(state, command)])
+    changes = products.plan(state, command)
+    return of_revisions(state, [revisions.revise(change.month, change.in_force) for change in changes])
 
 
 def of_revisions(state: State, changes: Sequence[Revision]) -> Forecast:

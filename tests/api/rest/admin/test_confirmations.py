@@ -249,7 +249,7 @@ async def test_a_price_move_asks_nothing_but_a_larger_debt_does(tmp_path):
         body = {"account_id": account_id, "amount": -60_000, "reason": "mistake"}
         shown = (await data(office.preview("cash", body)))["consequences"]
         assert (shown["debts"], shown["liquidations"], shown["account_ids"]) == (1, 1, [account_id])
-        await office.node.apply(debit(account_id, 1))
+        await office.node.apply(commands.Withdraw(account_id, YUAN))
         assert is_outdated(await office.confirm("cash", body, shown["preview_token"]))
         token = await office.token("cash", body)
         _, other = await office.node.add_trader("other")
@@ -477,13 +477,18 @@ async def confirm_after_events(office, rng, trade_ids, kind, body):
 
 
 @pytest.mark.parametrize("sign", [1, -1])
-async def test_a_mistake_that_a_colleague_has_corrected_since_the_preview_asks_again(tmp_path, sign):
+@pytest.mark.parametrize("named", [{}, {"corrects": 2}], ids=["unnamed", "named"])
+async def test_a_colleagues_adjustment_since_the_preview_asks_again(tmp_path, sign, named):
     async with open_office(tmp_path) as office:
-        account_id = office.traders[0]
-        body = {"account_id": account_id, "amount": 45 * sign, "reason": "typo", "corrects": 2, "request_id": "mine"}
+        account_id, other_id = office.traders[:2]
+        body = {"account_id": account_id, "amount": 45 * sign, "reason": "typo", "request_id": "mine", **named}
 
-        def colleague(mistake_index):
-            return lambda _: office.node.apply(commands.AdjustCash(account_id, 20 * sign * YUAN, "a", mistake_index))
+        async def confirm_after(command):
+            token = await office.token("cash", body)
+            return await office.confirm("cash", body, token, lambda _: office.node.apply(command))
 
-        assert is_outdated(await office.confirm("cash", body, await office.token("cash", body), colleague(2)))
-        await data(office.confirm("cash", body, await office.token("cash", body), colleague(20)))
+        for mistake_index in (2, 0, 3):
+            colleagues = commands.AdjustCash(account_id, (20 + mistake_index) * sign * YUAN, "a", mistake_index)
+            assert is_outdated(await confirm_after(colleagues))
+        await office.node.apply(commands.Withdraw(account_id, YUAN))
+        await data(confirm_after(commands.AdjustCash(other_id, 20 * sign * YUAN, "a")))
