@@ -102,6 +102,7 @@ def account_row(account: Account, names: bool = False) -> dict[str, Any]:
         "username": account.user.username if names else None,
         "real_name": (account.user.real_name or None) if names else None,
         "status": account_status(account),
+        "owner_status": "stopped" if account.user.is_stopped else USER_STATUSES[account.user.status],
         "freeze_type": FREEZES[account.freeze],
         "allow_close": account.allow_close,
         "freeze_reason": account.freeze_reason or None,

@@ -101,3 +101,35 @@ def test_the_settlement_page_follows_a_newer_price_and_a_lost_response(open_page
     expect(page.get_by_text(f"{day}: settled")).to_be_visible()
     expect(page.get_by_label("Type to confirm")).to_have_value("")
     expect(page.get_by_text("No response")).to_have_count(0)
+
+
+def test_an_accounts_page_follows_its_payments_trades_and_owner(open_page, market):
+    admin, (name, trader, account_id) = market.admin(), market.trader()
+    lot = {"account_id": account_id, "instrument_id": COPPER, "volume": 1}
+    page = open_page(f"admin/accounts/{account_id}?view=transactions", admin)
+    rows = page.locator("main tbody tr")
+    expect(rows).to_have_count(1)
+    call(admin, "POST", "/admin/deposit", account_id=account_id, amount=4_321)
+    expect(rows.first).to_contain_text("4,321")
+
+    page.get_by_role("button", name="Trades", exact=True).click()
+    expect(page.locator("main .empty")).to_be_visible()
+    _, seller, seller_id = market.trader()
+    opening = {**lot, "offset": "OPEN", "price": 70_000}
+    call(seller, "POST", "/api/order/submit", **opening | {"account_id": seller_id}, direction="SELL")
+    call(trader, "POST", "/api/order/submit", **opening, direction="BUY")
+    expect(rows).to_have_count(1)
+
+    stop_loss = {"condition_type": "STOP_LOSS", "trigger_condition": "LE", "trigger_price": 68_120}
+    closing = {"direction": "SELL", "offset": "CLOSETODAY", "limit_price": 68_000}
+    call(trader, "POST", "/api/order/conditional", **lot, **stop_loss, **closing)
+    page.get_by_role("button", name="Positions", exact=True).click()
+    expect(page.locator("main")).to_contain_text("68120")
+
+    user_id = call(trader, "GET", "/api/auth/me")["user_id"]
+    users = open_page(f"admin/users?find={name}", admin)
+    expect(users.locator("main tbody")).to_contain_text("active")
+    call(admin, "POST", f"/admin/users/{user_id}/stop", reason="runaway")
+    expect(users.locator("main tbody")).to_contain_text("stopped")
+    expect(page.locator(".pairs").first).to_contain_text("Statusowner stopped")
+    expect(page.locator("main")).not_to_contain_text("68120")

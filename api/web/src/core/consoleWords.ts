@@ -166,6 +166,8 @@ const TEXTS = {
   buyer: ['买方', 'Buyer'],
   seller: ['卖方', 'Seller'],
   stopUser: ['停止交易', 'Stop'],
+  ownerFrozen: ['持有人已冻结', 'owner frozen'],
+  ownerStopped: ['持有人已停止交易', 'owner stopped'],
   userStopped: ['已停止交易', 'stopped'],
   aboutFreezeUser: [
     '冻结后，该用户无法登录或使用密钥，其开仓委托被撤销。持仓、平仓委托和止损单保留，仍可能成交。',

@@ -103,6 +103,7 @@ export function useSettlementPreview(inputs: string | undefined): SettlementFore
 }
 
 export function SettlementPreview({ preview, error, reload }: SettlementForecast) {
+  const expiring = (preview?.prices ?? []).filter((price) => price.expires).map((price) => price.instrument_id)
   return (
     <Panel title="preview" tools={<Button label="refreshPreview" onClick={reload} />}>
       {!preview ? (
@@ -114,16 +115,14 @@ export function SettlementPreview({ preview, error, reload }: SettlementForecast
             of={[
               ['nextDay', preview.next_trading_day],
               ['withPositions', preview.accounts_total],
-              [
-                'wouldExpire',
-                preview.prices
-                  .filter((one) => one.expires)
-                  .map((one) => one.instrument_id)
-                  .join(', ') || undefined,
-              ],
             ]}
           />
           <ConsequenceList preview={preview} isAgain={false} />
+          {expiring.length > 0 && (
+            <p>
+              <span class="dim">{t('wouldExpire')}</span> {expiring.join(', ')}
+            </p>
+          )}
           <Effects prices name="wouldLiquidate" rows={preview.liquidations} total={preview.liquidations_total} />
           <Effects prices name="largestChanges" rows={preview.accounts} total={preview.accounts_total} />
         </>

@@ -1,15 +1,15 @@
 /** Any account's positions, trades, transactions and statements, for an administrator. */
 import { useState } from 'preact/hooks'
-import type { EquityCurve, Position, Trade, TradingDay, Transaction } from '../../core/api'
-import { usePages, useQuery } from '../../core/queries'
+import type { Conditional, EquityCurve, Position, Trade, TradingDay, Transaction } from '../../core/api'
+import { useDebouncedChange, usePages, useQuery } from '../../core/queries'
 import { useSettledQuery } from '../../core/settled'
 import { hasPermission, priceIn } from '../../core/state'
 import { sides, type HeldSide } from '../../core/trading'
 import { t } from '../../core/words'
 import { Button } from '../../parts/Button'
-import { TRADES } from '../../parts/AccountTables'
+import { CONDITIONALS, TRADES } from '../../parts/AccountTables'
 import { POSITION_SIDE, moneyColumn, profitColumn } from '../../parts/columns'
-import { Loading } from '../../parts/Layout'
+import { Loading, Panel } from '../../parts/Layout'
 import { EquityLine } from '../../parts/Line'
 import { List, type Column } from '../../parts/List'
 import { flowColumns } from '../Account'
@@ -52,8 +52,35 @@ export function useBustLink() {
     )
 }
 
-export function AccountTrades({ id }: { id: string }) {
-  const { rows, total, error, more } = usePages<Trade>(`/api/trades/account/${id}?past=true`, 'trades')
+export function AccountConditionals({ id }: { id: string }) {
+  const { data, error } = useQuery<{ orders: Conditional[]; total: number }>(
+    `/api/order/conditional/list?account_id=${id}&status=PENDING&page_size=200`,
+    3_000,
+  )
+  if (!data?.total && !error) return null
+  return (
+    <Panel title="conditional" wide>
+      <List
+        small
+        name="conditional"
+        rows={data?.orders}
+        columns={CONDITIONALS}
+        id={(order) => order.conditional_order_id}
+        total={data?.total ?? 0}
+        error={error}
+      />
+    </Panel>
+  )
+}
+
+interface BookingsProps {
+  id: string
+  booked: string // the list is read again when this changes
+}
+
+export function AccountTrades({ id, booked }: BookingsProps) {
+  const { rows, total, error, more, refetch } = usePages<Trade>(`/api/trades/account/${id}?past=true`, 'trades')
+  useDebouncedChange(booked, refetch)
   const [other, lookupError] = useCounterparties(rows)
   const bustLink = useBustLink()
   const columns: Column<Trade>[] = [
@@ -75,8 +102,9 @@ export function AccountTrades({ id }: { id: string }) {
   )
 }
 
-export function AccountTransactions({ id }: { id: string }) {
-  const { rows, total, error, more } = usePages<Transaction>(`/admin/transactions?account_id=${id}`, 'records')
+export function AccountTransactions({ id, booked }: BookingsProps) {
+  const { rows, total, error, more, refetch } = usePages<Transaction>(`/admin/transactions?account_id=${id}`, 'records')
+  useDebouncedChange(booked, refetch)
   const columns: Column<Transaction>[] = [
     ...flowColumns([]),
     { ...personColumn<Transaction>('actor', (o) => o.requested_by), rank: 2 },

@@ -15,17 +15,33 @@ import { Form, type Field, type Values } from '../../parts/Form'
 import { Choice, Page, Pairs, Panel, LoadingPage } from '../../parts/Layout'
 import { List } from '../../parts/List'
 import { ORDERS } from '../../parts/AccountTables'
-import { AccountPositions, AccountStatements, AccountTrades, AccountTransactions } from './AccountRecords'
-import { badgeColumn, toneOfStatus } from './Badge'
+import {
+  AccountConditionals,
+  AccountPositions,
+  AccountStatements,
+  AccountTrades,
+  AccountTransactions,
+} from './AccountRecords'
+import { badgeColumn } from './Badge'
 import { ownerOf } from './People'
 import { changedValues } from './changedValues'
 import { ChangedMeanwhile, RecordForm, valuesOf, type Edit } from './RecordForm'
 
-const statusOf = ({ status }: AccountRow) => t(status === 'closed' ? 'accountClosed' : (status as Word))
+const OWNER_BLOCKS: Record<string, Word> = { frozen: 'ownerFrozen', stopped: 'ownerStopped' }
+
+/** Return an account's status, followed by its owner's if that blocks the account too. */
+function statusOf(account: AccountRow, freeze = t('frozen')): string {
+  if (account.status === 'closed') return t('accountClosed')
+  const own = account.status === 'frozen' ? freeze : ''
+  const ownerBlock = OWNER_BLOCKS[account.owner_status ?? '']
+  return [own, ownerBlock && t(ownerBlock)].filter(Boolean).join(' · ') || t('active')
+}
+
+const toneOfAccount = (account: AccountRow) => (statusOf(account) === t('active') ? 'good' : 'wrong')
 
 /** Describe a freeze: what it blocks, and whether the account may still close positions. */
 function freezeOf(one: AccountRow): string {
-  const kind = `${statusOf(one)}: ${t(one.freeze_type as Word)}`
+  const kind = `${t('frozen')}: ${t(one.freeze_type as Word)}`
   return one.freeze_type === 'withdraw' ? kind : `${kind} (${t(one.allow_close ? 'closingAllowed' : 'closingBlocked')})`
 }
 
@@ -100,7 +116,7 @@ function All() {
           },
           { title: 'account', of: (o) => o.account_id, tone: () => 'dim', rank: 2 },
           { title: 'name', of: (o) => o.account_name, rank: 3 },
-          { ...badgeColumn('status', statusOf, toneOfStatus), rank: 2 },
+          { ...badgeColumn<AccountRow>('status', (o) => statusOf(o), toneOfAccount), rank: 2 },
           moneyColumn('balance', (o) => o.balance),
           moneyColumn('available', (o) => o.available, 2),
           moneyColumn('margin', (o) => o.margin, 2),
@@ -164,6 +180,9 @@ function One({ id }: { id: string }) {
   if (!data) return <LoadingPage title="accounts" error={error} />
   const one = data.account_info
   const frozen = one.status === 'frozen'
+  // Each payment or trade changes one of these, but a price move does not.
+  const lots = data.positions?.flatMap((position) => [position.volume_long, position.volume_short])
+  const booked = [one.pre_balance, one.deposit, one.withdraw, one.commission, one.close_profit, lots].join()
   const riskTone = one.liquidating ? 'wrong' : one.risk_level
   const send = (method: string, path: string) => async (values: Values) => {
     const { warning } = await call<{ warning?: string }>(method, path, values).finally(refetch)
@@ -211,7 +230,7 @@ function One({ id }: { id: string }) {
                 ownerOf(one)
               ),
             ],
-            ['status', frozen ? freezeOf(one) : statusOf(one), frozen ? 'wrong' : ''],
+            ['status', statusOf(one, freezeOf(one)), toneOfAccount(one) === 'wrong' ? 'wrong' : ''],
             ['reason', one.freeze_reason],
             ['riskLevel', t(one.liquidating ? 'liquidating' : (one.risk_level as Word)), riskTone],
             ['paymentNeeded', money(data.payment_needed), data.payment_needed ? 'wrong' : ''],
@@ -235,8 +254,9 @@ function One({ id }: { id: string }) {
           <List name="orders" small rows={data.orders} columns={ORDERS} id={(order) => order.order_id} />
         </Panel>
       )}
-      {view === 'trades' && <AccountTrades id={id} />}
-      {view === 'transactions' && <AccountTransactions id={id} />}
+      {view === 'positions' && hasPermission('ViewAllOrders') && <AccountConditionals id={id} />}
+      {view === 'trades' && <AccountTrades id={id} booked={booked} />}
+      {view === 'transactions' && <AccountTransactions id={id} booked={booked} />}
       {view === 'statements' && <AccountStatements id={id} owner={ownerOf(one)} />}
       {view === 'manage' && (
         <div class="panels">

@@ -35,6 +35,7 @@ function All() {
   const needle = route.value.query.get('find') ?? ''
   const { data, error, refetch } = useQuery<{ users: UserRow[]; total: number }>(
     `/admin/users?page_size=200&search=${encodeURIComponent(needle)}`,
+    5_000,
   )
   const create = async ({ username, password, real_name, init_cash, ...roles }: Values, proof: Values) => {
     const { user_id } = await callOnce<{ user_id: string }>('/admin/users', {

@@ -39,6 +39,7 @@ class AccountRow(Account, kw_only=True):
     username: str | None = None  # of the owner; shown only to users who may view all users
     real_name: str | None = None
     block_token: str | None = None  # identifies the freeze in force
+    owner_status: str | None = None  # active, frozen, stopped or deleted
 
 
 class AccountPage(Page):
