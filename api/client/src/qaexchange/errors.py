@@ -159,7 +159,7 @@ class BadRequest(ClientError):
 class Unauthenticated(ClientError):
     """The credentials are missing, wrong, expired or revoked."""
 
-    advice = "log in again"
+    advice = "log in again, or check your API key if you use one"
 
 
 class Forbidden(ClientError):
