@@ -34,7 +34,7 @@ class SecondFactor(StrEnum):
 
 
 class ApiSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Settings of the API server. `api.server.spec.limits` describes what happens when each limit is exceeded."""
+    """Settings of the API server. `api.rest.limit_list` describes what happens when each limit is exceeded."""
 
     token_hours: Annotated[int, msgspec.Meta(ge=1, le=720)] = 24
     login_days: Annotated[int, msgspec.Meta(ge=1, le=3_650)] = 30  # tokens can be refreshed this long after login

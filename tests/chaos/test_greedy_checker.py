@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from api.server.spec.limits import LIMITS
+from api.rest.limit_list import LIMITS
 from chaos.checkers.greedy import AUDIT, DUE, Greedy, undocumented
 from chaos.load import greedy
 from chaos.records.history import AnyRecord, Done, Greed, Invoke, Refusal, Seen, Served, Taken

@@ -1,6 +1,6 @@
 """Fixed limits and timeouts of the API server.
 
-Configurable limits are in `api.base.settings`. `api.server.spec.limits` lists every limit and what happens when it is
+Configurable limits are in `api.base.settings`. `api.rest.limit_list` lists every limit and what happens when it is
 exceeded.
 """
 

@@ -6,8 +6,8 @@ from typing import Final
 
 from api.access.identity.permissions import Permission, any_of
 from api.access.limits import request_cost
+from api.rest.limit_list import limits_for
 from api.rest.route import Call, Result, Route, read
-from api.server.spec import limits as spec_limits
 
 
 async def limits(call: Call) -> Result:
@@ -15,7 +15,7 @@ async def limits(call: Call) -> Result:
     it is cheap to compute.
     """
     request_cost.count(len(call.principal.user.accounts))
-    found = list(spec_limits.limits_for(call.services, call.principal.user))
+    found = list(limits_for(call.services, call.principal.user))
     return Result({"limits": found, "total": len(found)})
 
 

@@ -1,5 +1,5 @@
 """Generated descriptions of the API.
 
-`openapi` builds the OpenAPI and AsyncAPI documents, using `response_types`. `limits` generates
-docs/limits.md, and `error_codes` docs/errors.md.
+`openapi` builds the OpenAPI and AsyncAPI documents, using `response_types`. `limits` generates docs/limits.md, and
+`error_codes` generates docs/errors.md.
 """

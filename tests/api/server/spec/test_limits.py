@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from api.base.settings import ApiSettings
+from api.rest.limit_list import LIMITS, Values
 from api.server.spec import limits as spec_limits
 from node.exchange.commands import AdvanceClock, RaiseRules
 from node.exchange.levels.rules import LEVELS
@@ -19,14 +20,14 @@ NO_BOUNDS = {
 
 
 def test_every_configurable_limit_is_listed_once() -> None:
-    named = [bound.most.partition(".")[2] for bound in spec_limits.LIMITS if isinstance(bound.most, str)]
-    named += [bound.setting.removeprefix("[api] ") for bound in spec_limits.LIMITS if bound.setting]
+    named = [bound.most.partition(".")[2] for bound in LIMITS if isinstance(bound.most, str)]
+    named += [bound.setting.removeprefix("[api] ") for bound in LIMITS if bound.setting]
     assert set(ApiSettings.__struct_fields__) - set(named) == NO_BOUNDS
-    assert len({bound.name for bound in spec_limits.LIMITS}) == len(spec_limits.LIMITS)
+    assert len({bound.name for bound in LIMITS}) == len(LIMITS)
 
 
 def test_key_session_and_diff_limits_are_listed() -> None:
-    found = {bound.name: bound.number(spec_limits.Values()) for bound in spec_limits.LIMITS}
+    found = {bound.name: bound.number(Values()) for bound in LIMITS}
     wanted = {"keys": 50, "armed_sessions": 100, "ended_logins": 1_000, "rows_per_second": 20_000}
     wanted |= {"chart_bars": 500_000, "diff_charts": 1_000, "diff_questions": 100, "diff_outbox_bytes": 32 * 2**20}
     assert {name: found.get(name) for name in wanted} == wanted
@@ -43,7 +44,7 @@ async def test_a_user_sees_their_limits_and_usage(node: Node) -> None:
         await http.post("/api/order/submit", json=order(account, client_order_id="mine", price=69_000))
         answer = (await http.get("/api/limits")).json()["data"]
         found = {one["name"]: one for one in answer["limits"]}
-        assert answer["total"] == len(found) == len(spec_limits.LIMITS)
+        assert answer["total"] == len(found) == len(LIMITS)
         for name, used, most in (
             ("accounts", 1, 1_000),
             ("live_orders", 1, 100_000),
