@@ -26,68 +26,107 @@ class IdleDays:
         self._host = host
         self._fills = fills
         self._volumes = volumes  # the market's, by month
-        self._bars = {one.day.trading_day: one for one in feed.daily_bars()}
+        self._bars = {daily_bar.day.trading_day: daily_bar for daily_bar in feed.daily_bars()}
         for day in special_days:
             self._bars.pop(day, None)
 
     def can_begin(self, day: int) -> bool:
         """Return True if nothing is left to do after yesterday's settlement, and the lots are all on one side."""
-        account, trader, watch = self._host.account, self._host.trader, self.feed.watch
-        if day not in self._bars or self._fills.requests or self.feed.waiting or account.live or account.liquidating:
+        account = self._host.account
+        watch = self.feed.watch
+        if day not in self._bars:
             return False
-        if watch.carry or watch.target is not None or trader.rolling.moves:
+        if self._fills.requests or self.feed.waiting or account.live or account.liquidating:
             return False
-        return not any(one.messages or (one.long.volume and one.short.volume) for one in account.positions.values())
+        if watch.carry or watch.target is not None or self._host.trader.rolling.moves:
+            return False
+        for position in account.positions.values():
+            has_both_sides = position.long.volume and position.short.volume
+            if position.messages or has_both_sides:
+                return False
+        return True
 
     def play(self, days: Sequence[int], place: int, stop: int) -> int:
         """Play `days` from `place` to before `stop`, and return the place of the first one that is not idle.
 
         The strategy may have had the bars at that day's open already. Its requests are then still to be executed.
         """
-        host, fills, feed = self._host, self._fills, self.feed
-        machine, trader, account = host.machine, host.trader, host.account
-        instrument, watch, due, on_bar = feed.instrument, feed.watch, feed.due, trader.strategy.on_bar
+        host = self._host
+        machine = host.machine
+        trader = host.trader
+        account = host.account
+        fills = self._fills
+        feed = self.feed
+        instrument = feed.instrument
+        watch = feed.watch
+        due_bars = feed.due
+        on_bar = trader.strategy.on_bar
+
         lots = abs(watch.position)
-        margin_of = (instrument.margin_long if watch.position > 0 else instrument.margin_short).of
-        slope = watch.position * instrument.tick_value
-        balance, margin = account.pre_balance, account.margin
-        base = balance - slope * instrument.last_ticks
-        begun = feed.place
-        last: DailyBar | None = None
-        while place < stop and (today := self._bars.get(days[place])):
-            day, row, settlement = today.day, today.row, today.settlement_ticks
+        margin_rate = instrument.margin_long if watch.position > 0 else instrument.margin_short
+        profit_per_tick = watch.position * instrument.tick_value
+        balance = account.pre_balance
+        margin = account.margin
+        balance_at_price_zero = balance - profit_per_tick * instrument.last_ticks
+        feed_place = feed.place
+        last_idle_day: DailyBar | None = None
+
+        while place < stop:
+            today = self._bars.get(days[place])
+            if today is None:
+                break
+            day = today.day
+            row = today.row
+            opens_ns = row[OPENS]
             machine.trading_day = day.trading_day
-            machine.time_ns = opens_ns = row[OPENS]
+            machine.time_ns = opens_ns
             trader.requests = 0
             feed.row = row
-            feed.place = begun + 1
+            feed.place = feed_place + 1
             feed.series.clear()  # the strategy may read its history
-            while due and due[0][0] <= opens_ns:
-                finished = due.popleft()[1]
-                watch.bar_start_ns = finished.start_ns + 1
-                on_bar(finished)
-            if fills.requests or (watch.triggers and fills.reaches(feed, row[LOW], row[HIGH])):
+
+            while due_bars and due_bars[0][0] <= opens_ns:
+                _, finished_bar = due_bars.popleft()
+                watch.bar_start_ns = finished_bar.start_ns + 1
+                on_bar(finished_bar)
+            if fills.requests:
                 break
-            equity = base + slope * day.close
-            new_balance = base + slope * settlement
-            new_margin = margin_of(settlement * lots, lots)
-            if equity <= margin or new_balance <= new_margin:
+            if watch.triggers and fills.reaches(feed, row[LOW], row[HIGH]):
                 break
-            profit, available = new_balance - balance, new_balance - new_margin
+
+            closing_equity = balance_at_price_zero + profit_per_tick * day.close
+            new_balance = balance_at_price_zero + profit_per_tick * today.settlement_ticks
+            new_margin = margin_rate.of(today.settlement_ticks * lots, lots)
+            if closing_equity <= margin or new_balance <= new_margin:
+                break
+
             statement = AccountSettled(
-                account.account_id, day.trading_day, balance, 0, 0, 0, profit, 0, new_balance, new_margin, available
+                account_id=account.account_id,
+                trading_day=day.trading_day,
+                pre_balance=balance,
+                deposit=0,
+                withdraw=0,
+                close_profit=0,
+                position_profit=new_balance - balance,
+                commission=0,
+                balance=new_balance,
+                margin=new_margin,
+                available=new_balance - new_margin,
             )
             machine.time_ns = row[ENDS]
-            host.add_statement(statement, equity, new_margin)
+            host.add_statement(statement, closing_equity, new_margin)
             self._volumes[feed.month] += day.volume
-            due.append((day.over_ns, today.bar))
-            balance, margin, last = new_balance, new_margin, today
-            begun += 1
+            due_bars.append((day.over_ns, today.bar))
+            balance = new_balance
+            margin = new_margin
+            last_idle_day = today
+            feed_place += 1
             place += 1
-        feed.place = begun
+
+        feed.place = feed_place
         feed.series.clear()
-        if last is not None:
-            feed.end_skipped_day(last.row)
+        if last_idle_day is not None:
+            feed.end_skipped_day(last_idle_day.row)
             mark_to_market.mark(machine, account, mark_to_market.Budget(0), [])
         machine.trading_day = days[place]
         return place

@@ -135,11 +135,14 @@ class Result:
         rows = map(msgspec.structs.astuple, self._fills)
         frame = _frame(list(rows), {name: kinds.get(name, int) for name in Fill.__struct_fields__})
         places = pl.Series(self._settled_ns[:-1], dtype=pl.Int64).search_sorted(frame["time"].dt.epoch("ns"), "left")
-        return frame.with_columns(self._trading_days().gather(places))
+        trading_days = self._trading_days().gather(places)
+        return frame.with_columns(trading_days)
 
     def _trading_days(self) -> pl.Series:
-        days = pl.Series("trading_day", [one.trading_day for one in self._statements], pl.Int64)
-        return days.cast(pl.String).str.to_date("%Y%m%d")
+        """Return the date of each statement."""
+        day_numbers = [statement.trading_day for statement in self._statements]
+        day_texts = pl.Series("trading_day", day_numbers, pl.Int64).cast(pl.String)
+        return day_texts.str.to_date("%Y%m%d")
 
     @cached_property
     def round_trips(self) -> pl.DataFrame:
@@ -209,11 +212,13 @@ class Result:
     def statements(self) -> pl.DataFrame:
         """The exchange's statement for each trading day. `profit` is after fees, at the settlement prices."""
         rows = []
-        for one in self._statements:
-            amounts = one.balance - one.pre_balance - one.deposit, *(getattr(one, name) for name in _MONEY)
-            amounts += (self._closes[one.trading_day],)
-            rows.append([units / MONEY_SCALE for units in amounts])
-        frame = _frame(rows, dict.fromkeys(("profit", *_MONEY, "closing_equity"), float))
+        for statement in self._statements:
+            profit = statement.balance - statement.pre_balance - statement.deposit
+            amounts = [getattr(statement, name) for name in _MONEY]
+            closing_equity = self._closes[statement.trading_day]
+            rows.append([units / MONEY_SCALE for units in (profit, *amounts, closing_equity)])
+        columns = ("profit", *_MONEY, "closing_equity")
+        frame = _frame(rows, dict.fromkeys(columns, float))
         return frame.insert_column(0, self._trading_days())
 
     def prices(self, instrument_id: str) -> pl.DataFrame:

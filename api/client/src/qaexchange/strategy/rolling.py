@@ -70,22 +70,24 @@ class Rolling:
 
     def add(self, product: Product, old: Watch) -> None:
         new = product.main
-        move = Move(product, old, new)
         earlier = self.moves.pop(old, None)
         if earlier and not old.carry and earlier.old is not new:  # the last roll is still waiting
             move = Move(product, earlier.old, new, is_delayed=True)
+        else:
+            move = Move(product, old, new)
         if old.triggers:  # they are about to shift by the gap
             move.measure_gap()
-        self.moves[move.old] = self.moves[new] = move
+        self.moves[move.old] = move
+        self.moves[new] = move
 
     def reopen(self, product: Product, lots: int) -> None:
         """Open the lots that an earlier run's roll has closed and not yet opened again."""
         trader = self._trader
         product.main.carry += lots
         if product.main not in self.moves:
-            _, month = product.rolls[-2]
-            trader.add_former(product, month)
-            self.add(product, trader.watches[month])
+            _, old_month = product.rolls[-2]
+            trader.add_former(product, old_month)
+            self.add(product, trader.watches[old_month])
         trader.log(f"finishing the last run's roll, which has yet to open {lots:+} in {product.main.month}")
 
     def cancel_orders(self, old: Watch) -> None:
@@ -122,8 +124,11 @@ class Rolling:
             watch.carry = 0
         if self._trader.delayed_rolls.due_guards(watch):
             return 0
-        due = move.begun or not move.new.carry or not move.new.key
-        return missing if due and self.closable(watch, "BUY" if missing > 0 else "SELL", 1) else 0
+        is_due = move.begun or not move.new.carry or not move.new.key
+        direction: Direction = "BUY" if missing > 0 else "SELL"
+        if is_due and self.closable(watch, direction, 1):
+            return missing
+        return 0
 
     def closed(self, watch: Watch) -> None:
         """Open the new month as soon as the old one is closed. Its next tick may be a day away."""
@@ -138,13 +143,24 @@ class Rolling:
 
     def closable(self, old: Watch, direction: Direction, volume: int) -> int:
         """Return the part of `volume` that one order can close in the old month now."""
-        trader = self._trader
-        name = old.contract.instrument_id
         if self.by_side:  # the account's other lots are not the template's
-            orders = trader.closing_orders(name, direction)
-            own = [one for one in orders if one.status == "Pending" or one is old.order or one in trader.submitted]
-            volume = min(volume, abs(old.carry) - sum(order.volume - order.filled_volume for order in own))
-        return next((lots for _, lots in trader.closing(name, direction, volume)), 0)
+            free_lots = abs(old.carry) - self._lots_in_own_orders(old, direction)
+            volume = min(volume, free_lots)
+        parts = self._trader.closing(old.contract.instrument_id, direction, volume)
+        if not parts:
+            return 0
+        _, oldest_lots = parts[0]
+        return oldest_lots
+
+    def _lots_in_own_orders(self, old: Watch, direction: Direction) -> int:
+        """Return the lots that the strategy's own orders have yet to close in the old month."""
+        trader = self._trader
+        lots = 0
+        for order in trader.closing_orders(old.contract.instrument_id, direction):
+            is_own = order.status == "Pending" or order is old.order or order in trader.submitted
+            if is_own:
+                lots += order.volume - order.filled_volume
+        return lots
 
     def awaited(self, watch: Watch, direction: str) -> Move | None:
         """Return the roll that has yet to bring lots which an order in this direction would close."""
@@ -153,7 +169,8 @@ class Rolling:
 
     def route(self, watch: Watch, direction: Direction, volume: int, price: float | None) -> tuple[Watch, float | None]:
         """Return the month and the price for a closing order: those of the old month if it can trade at once."""
-        if (move := self.awaited(watch, direction)) and self.closable(move.old, direction, volume) == volume:
+        move = self.awaited(watch, direction)
+        if move and self.closable(move.old, direction, volume) == volume:
             if price is None:
                 return move.old, None
             old, new = (self._trader.host.quote(one, direction == "BUY") for one in (move.old, watch))
@@ -162,8 +179,10 @@ class Rolling:
         return watch, price
 
     def note_exit(self, new: Watch, order: Order) -> None:
+        """Remember a closing order of the product that went to the old month."""
         move = self.moves[new]
-        move.exits = [*(earlier for earlier in move.exits if earlier.alive), order]
+        move.exits = [earlier for earlier in move.exits if earlier.alive]
+        move.exits.append(order)
 
     def send(self, request: Request) -> None:
         order, host = request.order, self._trader.host
@@ -192,8 +211,9 @@ class Rolling:
             move.day_end_ns = _day_end_ns(fill.time_ns)
         elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
-            is_by_name = watch.named and all(order.order_id != fill.order_id for order in move.exits)
-            if closed and (is_by_name or not self.is_own_order(fill.order_id)):  # it takes the other lots first
+            is_product_exit = any(order.order_id == fill.order_id for order in move.exits)
+            is_by_month_name = watch.named and not is_product_exit
+            if closed and (is_by_month_name or not self.is_own_order(fill.order_id)):  # it takes the other lots first
                 closed = overlap(lots, watch.carry + self._still_held(watch, fill))
             watch.carry -= closed
             move.new.carry -= overlap(-closed, move.new.carry)
