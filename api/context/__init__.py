@@ -1,5 +1,6 @@
-"""What the API knows about its node.
+"""Gives the API access to the node that it runs on.
 
-`parts` holds the parts of the node that the API uses. `leader` tracks the leader, `monitoring` judges the node's
-health, and `supervisor` runs its background tasks. `shared_standings` caches the leaderboards that pages poll.
+`parts` defines `ApiContext`, through which the API reaches the rest of the node. `leader` tracks which node is the
+leader, `monitoring` checks the node's health, and `supervisor` runs background tasks. `shared_standings` caches the
+leaderboards that the web pages poll.
 """

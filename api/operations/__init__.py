@@ -1,5 +1,5 @@
-"""What all protocols do with a request.
+"""Request handling that all protocols share.
 
-`commands` turns a write into a command for the log, `queries` reads the state and the history, and `responses` builds
-the objects that clients receive. `tables` parses uploaded tables.
+`commands` turns write requests into commands for the log, `queries` reads the state and the history, and `responses`
+builds the objects that clients receive. `tables` parses uploaded tables and writes CSV files.
 """

@@ -27,13 +27,16 @@ class AccountEffect(msgspec.Struct):
 
 
 class Consequences(msgspec.Struct):
-    """What a previewed request would do to accounts. Pass `preview_token` with the request to allow no more."""
+    """The effects that a previewed request would have on accounts.
 
-    preview_token: str  # confirms this preview
-    liquidations: int  # forced liquidations that it would start
-    debts: int  # accounts that it would leave in debt
-    cancelled_orders: int  # orders and conditional orders that it would cancel
-    account_ids: list[str]  # up to ten of the accounts that it would liquidate or leave in debt
+    If you send `preview_token` with the request, the exchange rejects the request if it would do more than this.
+    """
+
+    preview_token: str  # send this with the request to confirm the preview
+    liquidations: int  # the number of forced liquidations that the request would start
+    debts: int  # the number of accounts that would be left in debt
+    cancelled_orders: int  # the number of orders and conditional orders that would be cancelled
+    account_ids: list[str]  # up to ten of the accounts that would be liquidated or left in debt
 
 
 class PreviewPrice(msgspec.Struct):
@@ -83,7 +86,7 @@ class MonthChange(msgspec.Struct):
 
 
 class ChangePreview(msgspec.Struct):
-    """A preview of how accounts would be affected by a change of an instrument's terms or of the risk parameters."""
+    """A preview of how a change to an instrument's terms or to the risk parameters would affect accounts."""
 
     changes: list[ValueChange]
     accounts: list[AccountEffect]  # accounts whose risk level would change, highest new level first; at most `limit`
