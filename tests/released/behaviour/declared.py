@@ -18,4 +18,8 @@ class Declared(NamedTuple):
     shows: Shows = Shows.AFTER_UPGRADE
 
 
-DECLARED: list[Declared] = []
+DECLARED: list[Declared] = [
+    Declared("stop_by_client_id/pending/status", "`by-client-id` said that a pending or failed stop", Shows.AT_ONCE),
+    Declared("cancel_all_in_a_product/cancel/data/*", "`cancel-all` with a product code covers all months"),
+    Declared("zero_in_a_fee/*/open_rate", "a 0 removes only the part of a margin or fee that it names", Shows.AT_ONCE),
+]

@@ -334,6 +334,27 @@ def stop_and_later_lots(ada, bob, cy):
     yield "position", ada.get("/api/position/account/{}")
 
 
+def stop_by_client_id(ada, bob, cy):
+    trade(ada, bob, 1, 70_000)
+    stop(ada, 1, 69_000, client_order_id="s")
+    found = ada.get("/api/order/by-client-id/{}/s")
+    yield "pending", {"status": found["status"]}
+
+
+def cancel_all_in_a_product(ada, bob, cy):
+    for name in (COPPER, "SHFE.cu2702"):
+        lowest = ada.get(f"/api/market/instrument/{name}")["data"]["lower_limit"]
+        yield f"order in {name}", ada.order("BUY", 1, lowest, instrument_id=name)
+    yield "cancel", ada.post("/api/order/cancel-all", instrument_id="cu")
+
+
+def zero_in_a_fee(ada, bob, cy):
+    admin, name = ada.exchange.admin, "INE.sc2701"
+    yield "both parts", admin.send("PUT", f"/admin/instrument/{name}", open_rate=0.0001, open_amount=3)
+    yield "zero", admin.send("PUT", f"/admin/instrument/{name}", open_amount=0)
+    yield "terms", ada.get(f"/api/market/instrument/{name}")
+
+
 def recorder(ada, bob, cy):
     """List all instruments, and subscribe to them in each protocol. Yield the errors, or what did not arrive."""
     names = by_id(ada.get("/api/market/instruments"))["data"]["order"]
@@ -376,6 +397,7 @@ def product_codes(ada, bob, cy):
 SCENES = (
     *(market_data, funds, settlement, rest_orders, ws_orders, diff_orders, fix_orders, fix_two_sessions, fix_standby),
     *(stops, brackets, stop_in_parts, stop_moved_after_its_trigger, stop_and_later_lots),
+    *(stop_by_client_id, cancel_all_in_a_product, zero_in_a_fee),
     *(product_codes, recorder),  # last, because the recorder's sockets stay open
 )
 
