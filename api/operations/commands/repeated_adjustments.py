@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from api.operations.responses.objects import money
 from node.exchange.commands import AdjustCash
-from node.exchange.funds.cash_flows import newest_first
+from node.exchange.funds.cash_flows import newest_adjustment, newest_first
 from node.exchange.funds.duplicate_payments import Payment
 from node.exchange.funds.returns import signed_amount
 from node.exchange.machine import Machine
 from node.exchange.messages import Message
 from node.views.messages.render import english
+
+_RECENT_NS: Final = 24 * 3_600 * 10**9
 
 
 def about_earlier_adjustment(machine: Machine, command: Payment, log_index: int) -> str:
@@ -31,3 +35,14 @@ def about_earlier_adjustment(machine: Machine, command: Payment, log_index: int)
         f"{command.account_id} was already adjusted by {money(signed_amount(adjustments[0].moved))} yuan for log entry "
         f"{command.corrects_index}, at log index {adjustments[0].index}"
     )
+
+
+def about_recent_adjustment(machine: Machine, command: Payment) -> str:
+    """Return a warning for the preview of an adjustment, if the account has had one in the last 24 hours."""
+    if not isinstance(command, AdjustCash):
+        return ""
+    earlier = newest_adjustment(machine.accounts[command.account_id])
+    if earlier is None or machine.time_ns - earlier.time_ns > _RECENT_NS:
+        return ""
+    amount = money(signed_amount(earlier.moved))
+    return f"{command.account_id} was recently adjusted by {amount} yuan, at log index {earlier.index}"

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from api.base.errors import Malformed
 from api.operations.commands import cash_before_upgrade, liquidation_warnings
-from api.operations.commands.repeated_adjustments import about_earlier_adjustment
+from api.operations.commands.repeated_adjustments import about_earlier_adjustment, about_recent_adjustment
 from api.rest.admin.exchange_checks import exchange_checks
 from api.rest.admin.instruments import warned
 from api.rest.route import Call, Result
@@ -33,7 +33,10 @@ async def move_cash(
     elif result.receipt is not None and (late := liquidation_warnings.after_cash(machine, command)) not in warnings:
         warnings.append(late)
     log_index = machine.index + 1 if result.receipt is None else result.receipt.log_index
-    return warned(result, *warnings, about_earlier_adjustment(machine, command, log_index))
+    repetition = about_earlier_adjustment(machine, command, log_index)
+    if not repetition and result.receipt is None and not result.data.get("repeated"):
+        repetition = about_recent_adjustment(machine, command)
+    return warned(result, *warnings, repetition)
 
 
 async def _condition(call: Call) -> int | None:

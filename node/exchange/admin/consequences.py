@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from node.exchange import commands, messages
+from node.exchange import commands
 from node.exchange.admin import corrections, settlement_correction, trade_bust
 from node.exchange.codes import LIQUIDATION as OF_LIQUIDATION
 from node.exchange.commands import Command, Consequence, Terms
@@ -100,7 +100,8 @@ def _of_cancel(state: State, command: commands.CancelByAdministrator) -> Forecas
 def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
     plan = corrections.plan_adjustment(state, command)
     account = state.accounts[plan.account_id]
-    known = _values(_newest_adjustment(account))
+    earlier = cash_flows.newest_adjustment(account)  # it may have corrected the same mistake
+    known = _values([] if earlier is None else [earlier.index])
     if plan.amount_units > 0:
         return Forecast(known)
     known += _numbered(ORDER, plan.order_ids)
@@ -110,15 +111,6 @@ def _of_adjustment(state: State, command: commands.AdjustCash) -> Forecast:
         if _reaches_liquidation(state, payer, payer.margin, -amount):
             known.append(Consequence(LIQUIDATION, payer.account_id))
     return Forecast(known)
-
-
-def _newest_adjustment(account: Account) -> list[int]:
-    """Return the log index of an account's newest adjustment, if any. It may have corrected the same mistake."""
-    for flow in cash_flows.newest_first(account):
-        remark = messages.decode(flow.moved.remark)
-        if remark is not None and remark.code in ("remark_adjustment", "remark_adjustment_of"):
-            return [flow.index]
-    return []
 
 
 def _of_relisting(state: State, command: commands.RelistInstrument) -> Forecast:

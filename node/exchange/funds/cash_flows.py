@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from node.exchange import messages
 from node.exchange.events import FundsMoved
 from node.exchange.funds.ledger import Account
 from node.exchange.types import FUNDS_FLOWS_KEPT
@@ -36,6 +37,15 @@ def keep(account: Account, index: int, time_ns: int, moved: FundsMoved) -> None:
 def newest_first(account: Account) -> Iterator[Flow]:
     """Iterate over an account's last `types.FUNDS_FLOWS_KEPT` cash flows, newest first."""
     return map(_decoder.decode, reversed(account.flows))
+
+
+def newest_adjustment(account: Account) -> Flow | None:
+    """Return an administrator's last correction of an account's cash, if it is among the recent cash flows."""
+    for flow in newest_first(account):
+        remark = messages.decode(flow.moved.remark)
+        if remark is not None and remark.code in ("remark_adjustment", "remark_adjustment_of"):
+            return flow
+    return None
 
 
 def flows(account: Account) -> list[Flow]:

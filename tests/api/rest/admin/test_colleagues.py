@@ -120,6 +120,7 @@ async def test_undoing_one_mistake_twice_gets_a_warning(office, second):
         return (await data(http.post("/admin/corrections/cash", json=body))).get("warning")
 
     assert await warning(office, "first", 2) is None
+    assert "recently adjusted by -9 yuan" in await warning(second, "other", None, dry_run=True)
     assert await warning(second, "other", 3) is None
     for dry_run in (True, False):
         assert "already adjusted by -9 yuan for log entry 2" in await warning(second, "copy", 2, dry_run=dry_run)
