@@ -126,6 +126,36 @@ def first_month():
     return fills(Holder, two_months(900, 900))
 
 
+def named_month():
+    positions = []
+
+    class Both(Strategy):
+        instruments = ("rb", "rb2409")
+
+        def on_start(self):
+            self.target("rb", 3)
+
+        def on_bar(self, bar):
+            if bar.instrument_id == "SHFE.rb2409" and bar.time.day == 15:  # after the roll
+                self.submit("rb2409", "BUY", "OPEN", 2)
+
+        def on_stop(self):
+            positions.extend(self.position(name) for name in ("rb", "rb2409"))
+
+    backtest(Both, two_months(50, 900, 900, 900, 900))
+    return positions
+
+
 if __name__ == "__main__":
-    for run in (entry_stop, take_profit, opening_price, no_volume, annual_return, added_lot, kept_id, first_month):
+    for run in (
+        entry_stop,
+        take_profit,
+        opening_price,
+        no_volume,
+        annual_return,
+        added_lot,
+        kept_id,
+        first_month,
+        named_month,
+    ):
         print(run.__name__, run())

@@ -138,6 +138,12 @@ CHANGED_RULES = (
         now=["BUY 3100"],
         reason="A product starts in the month with the largest open interest, and not in the nearest one.",
     ),
+    ChangedRule(
+        run=changed_backtests.named_month,
+        before=[5, 2],
+        now=[3, 2],
+        reason="After a roll, a product's position leaves out the lots that stay in a named month.",
+    ),
 )
 
 

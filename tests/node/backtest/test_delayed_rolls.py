@@ -50,3 +50,30 @@ def test_on_ticks_a_stop_closes_the_old_month_while_the_new_one_cannot_be_bought
         lines.append(line)
     path.write_text("\n".join(lines))
     assert trades(backtest(Protected, path))[1:] == [(13, "2405", -2, 3440)]
+
+
+def test_a_stop_cancels_the_exit_that_rests_in_a_named_month_and_closes_its_lots_at_the_same_tick(tmp_path):
+    exits = []
+
+    class Beside(Protected):
+        instruments = ("rb", "rb2405")
+
+        def on_tick(self, tick):
+            if tick.instrument_id.endswith("2405") and f"{tick.time:%d %S}" == "13 20":
+                self.submit("rb2405", "BUY", "OPEN", 3)
+                exits.append(self.submit("rb", "SELL", "CLOSE", 2, 3_850))
+
+    path = tick_file(tmp_path / "a.csv")
+    lines = []
+    for line in path.read_text().splitlines():
+        if line.startswith("rb2405,2024-05-13 09:00:20"):
+            line = line.replace(",3500,9,", ",3500,1,")
+        if line.startswith("rb2405,2024-05-13 09:00:30"):
+            line = line.replace(",3500,", ",3440,").replace(",3501,", ",3441,")
+        if line.startswith("rb2410,2024-05-13"):
+            line = line.replace(",3851,9", ",0,0")
+        lines.append(line)
+    path.write_text("\n".join(lines))
+    filled = trades(backtest(Beside, path))
+    assert [(order.instrument_id, order.status) for order in exits] == [("SHFE.rb2405", "Cancelled")]
+    assert filled[1:] == [(13, "2405", 3, 3501), (13, "2405", -1, 3500), (13, "2405", -1, 3440), (15, "2405", -3, 3500)]

@@ -351,3 +351,122 @@ def test_the_products_last_order_before_a_kill_leaves_a_named_months_own_lots(ca
     assert market.held[OLD, "BUY"] < 5
     market.start(type("Actor", (Strategy,), {"on_start": lambda _: None}), ["ru", OLD], resume, *WAIT)
     assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (2, rolled)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    ("directions", "staying", "rolled"), [(("SELL", "BUY"), 4, 1), (("BUY", "SELL"), 2, 3)], ids=["sell", "buy"]
+)
+def test_manual_trades_in_a_named_month_count_in_their_order(directions, staying, rolled, restarts):
+    def trade(_):
+        for direction in directions:
+            trade_by_hand(market, direction, 4)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), trade]
+    if restarts:
+        market.start(acting(actions), ["ru", OLD], *steps[:-1], Products.kill)
+        trade(market)
+        steps = []
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (staying, rolled)
+
+
+def resting_exit(actions, market, lots):
+    """Return the steps that leave an exit of the product in the old month, 10 above the market."""
+
+    def tick(name):
+        """The new month has a bid again, but still nothing to buy."""
+        found = Products.tick(market, name)
+        found.bid_price, found.bid_volume = found.last_price, 9
+        return found
+
+    def sell(strategy):
+        assert strategy.submit("ru", "SELL", "CLOSE", lots, 1_200).instrument_id == OLD
+        market.move("ru", -10)  # before the order arrives
+
+    return lambda _: market.patch.setattr(market, "tick", tick), *WAIT, lambda _: actions.append(sell), *WAIT
+
+
+@pytest.mark.parametrize(("price", "rise", "staying", "rolled"), [(995, 5, 0, 3), (1_010, 10, 2, 2)])
+def test_a_restart_tells_the_products_exit_from_a_named_months_take_profit(price, rise, staying, rolled):
+    def take_profit(_):
+        actions.append(lambda strategy: strategy.submit(OLD, "SELL", "CLOSE", 2, price))
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1), take_profit, *WAIT]
+    market.start(acting(actions), ["ru", OLD], *steps, Products.kill)
+    assert len(market.orders().items) == 2
+    market.move("ru", rise)
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (staying, rolled)
+
+
+def test_a_restart_does_not_count_an_exit_that_was_never_sent():
+    def submit(new):
+        Products.submit(market, new)
+        market.kill()
+
+    def sell(strategy):
+        market.patch.setattr(market, "submit", submit)
+        strategy.submit(OLD, "SELL", "CLOSE", 2)
+        strategy.submit("ru", "SELL", "CLOSE", 1)
+
+    actions = []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *beside_the_named_month(actions), lambda _: actions.append(sell), *WAIT)
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 3}
+
+
+def fill_before_cancels(market, patch):
+    """Let the product's resting exit fill just before its cancel arrives."""
+
+    def cancel(account_id, order_id, **_):
+        fall = 1_000 - market.price_of(OLD)
+        market.move("ru", fall)
+        market.move("ru", -fall)
+        if market.resting[order_id].alive:
+            Products.cancel(market, account_id, order_id)
+
+    patch.setattr(market, "cancel", cancel)
+
+
+@pytest.mark.parametrize("lots", [1, 2, 3])
+@pytest.mark.parametrize("fills_first", [False, True])
+def test_a_stop_takes_the_lots_of_an_exit_once_its_cancel_is_confirmed(fills_first, lots):
+    def fall(_):
+        if fills_first:
+            fill_before_cancels(market, market.patch)
+        market.move("ru", -20)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, lots)]
+    market.start(acting(actions), ["ru", OLD], *steps, fall, move(20), resume, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+def test_an_exit_that_fills_as_a_restart_cancels_it_stays_the_products():
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1)]
+    market.start(acting(actions), ["ru", OLD], *steps, Products.kill)
+    with pytest.MonkeyPatch.context() as patch:
+        fill_before_cancels(market, patch)
+        market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (2, 2)
+
+
+def test_an_exit_that_replaces_a_cancelled_one_does_not_wait_for_the_roll():
+    def replace(strategy):
+        strategy.cancel_all("ru")
+        strategy.submit("ru", "SELL", "CLOSE", 3)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), lambda _: actions.append(replace)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}

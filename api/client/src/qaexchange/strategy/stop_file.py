@@ -55,7 +55,8 @@ class Saved(msgspec.Struct):
     instruments: list[str] = []  # empty in the files of 0.20.0 and earlier
     mains: dict[str, str] = {}  # the month of each product that rolls only because the strategy has ordered in it
     staying: dict[str, int] = {}  # by each named month that a roll has yet to leave, the lots that do not roll
-    leaving: dict[str, int] = {}  # likewise, the lots that the product's live orders are closing
+    # By the id of each live order in those months, True if it is the product's. The next one to be sent has the id "".
+    for_product: dict[str, bool] = {}
 
     @property
     def is_empty(self) -> bool:

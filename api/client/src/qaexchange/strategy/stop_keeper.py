@@ -74,7 +74,7 @@ class StopKeeper:
             instruments=marks.instruments,
             mains=self._mains_to_save(),
             staying={old.month: old.position + old.carry for old in named},
-            leaving={old.month: self._trader.delayed_rolls.closing_lots(old) for old in named},
+            for_product=self._orders_to_save(named),
         )
         self._file.write(saved)
 
@@ -91,6 +91,18 @@ class StopKeeper:
     def _named_months_in_roll(self) -> list[Watch]:
         former = (old for product in self._trader.products.values() for old in product.former)
         return [old for old in former if old.named and old.carry]
+
+    def _orders_to_save(self, months: Sequence[Watch]) -> dict[str, bool]:
+        """Return `Saved.for_product`. A save precedes each request, so only the first order without an id counts."""
+        if not months:
+            return {}
+        trader = self._trader
+        product_orders = [order for old in months for order in trader.delayed_rolls.product_orders(old)]
+        by_id: dict[str, bool] = {}
+        for order in trader.orders(None):
+            if order.status != "Waiting" and trader.watches[order.instrument_id] in months:
+                by_id.setdefault(order.order_id, order in product_orders)
+        return by_id
 
     # Restoring
 
@@ -125,19 +137,39 @@ class StopKeeper:
                 staying = overlap(self._staying_lots(old), -old.carry)
                 old.carry += staying
                 product.main.carry -= staying
+                self._resume_exits(old)
+
+    def _resume_exits(self, old: Watch) -> None:
+        """Take over the product's orders in a named month, because they can fill before the roll's cancel arrives."""
+        move = self._trader.rolling.moves.get(old)
+        for order in self._host.inherited:
+            if move and order.instrument_id == old.month and self._is_for_product(order.order_id):
+                self._trader.rolling.note_exit(move.new, order)
+
+    def _is_for_product(self, order_id: str) -> bool:
+        """Return True if the last run has placed an order in a named month for the product."""
+        by_id = self._file.content.for_product
+        if order_id in by_id:
+            return by_id[order_id]
+        return bool(order_id) and by_id.get("", False) and self._host.reader.is_own_order(order_id)
 
     def _staying_lots(self, old: Watch) -> int:
-        """Return a named month's own lots. Every trade since the save changes them, except those of the product."""
-        saved, reader = self._file.content, self._host.reader
+        """Return a named month's own lots. Replay the trades since the save, as `Rolling.filled` counts them."""
+        saved = self._file.content
         if old.month not in saved.staying:
             return 0
-        later = reader.trades_after(saved.bookmark, complete=True)
+        later = self._host.reader.trades_after(saved.bookmark, complete=True)
         trades = [trade for trade in later if trade.instrument_id == old.month]
-        traded = sum(trade.volume if trade.direction == "BUY" else -trade.volume for trade in trades)
-        direction = "BUY" if old.carry > 0 else "SELL"
-        closes = (trade for trade in trades if trade.offset != "OPEN" and trade.direction == direction)
-        left = min(saved.leaving.get(old.month, 0), sum(trade.volume for trade, _ in reader.own_trades(closes)))
-        return saved.staying[old.month] + traded - (left if direction == "BUY" else -left)
+        changes = [trade.volume if trade.direction == "BUY" else -trade.volume for trade in trades]
+        position = old.position - sum(changes)
+        product_lots = position - saved.staying[old.month]
+        for trade, change in zip(trades, changes, strict=True):
+            position += change
+            if self._is_for_product(trade.order_id):
+                product_lots -= overlap(-change, product_lots)
+            elif overlap(-change, product_lots):  # it takes the month's own lots first
+                product_lots = overlap(product_lots, position)
+        return position - product_lots
 
     def restore(self, owner: StopOwner | None = None) -> None:
         """Place the saved stops whose lots are still held, and print what became of each."""

@@ -54,6 +54,7 @@ class Stops:
         self._trader = trader
         self.waiting: dict[Order, int] = {}  # after a rejection, with the time of the next attempt
         self.sent: dict[Order, Order] = {}  # each live order of a stop -> that stop
+        self.blocked: dict[Order, Order] = {}  # each stop that waits for the lots of an exit -> that exit
 
     def add(self, watch: Watch, stop: Order) -> None:
         assert stop.price is not None
@@ -83,7 +84,7 @@ class Stops:
                     self._skip_opening(watch, stop)
                     return
                 name = move.old.contract.instrument_id
-                if not (volume := self._claim_lots(move, volume)):
+                if not (volume := self._claim_lots(stop, move, volume)):
                     return
             volume = min(volume, sum(trader.host.lots(name, direction == "SELL")))
             if not volume:
@@ -101,13 +102,25 @@ class Stops:
         if name != stop.instrument_id:
             trader.rolling.note_exit(watch, order)
 
-    def _claim_lots(self, move: Move, volume: int) -> int:
-        """Return the part of `volume` that a stop may close in the old month. Cancel the resting exits in its way."""
-        share = self._trader.delayed_rolls.product_share
+    def _claim_lots(self, stop: Any, move: Move, volume: int) -> int:
+        """Return the part of `volume` that a stop may close in the old month now. Cancel the exits in its way."""
+        trader = self._trader
+        share = trader.delayed_rolls.product_share(move.old, volume)
+        missing = volume - share
+        uncancelled = trader.closing_orders(move.old.contract.instrument_id, stop.direction)
         for order in move.exits:
-            if order.status != "Pending" and order not in self.sent and share(move.old, volume) < volume:
-                self._trader.cancel(order)
-        return share(move.old, volume)
+            if missing > 0 and order.alive and order not in self.sent:
+                missing -= order.volume - order.filled_volume
+                self.blocked[stop] = order
+                if order in uncancelled and order.status != "Pending":  # a pending order arrives before its cancel
+                    trader.cancel(order)
+        return share
+
+    def resume(self, changed: Collection[Order]) -> None:
+        """Fire the stops whose exit has changed. They have triggered, so they do not wait for another tick."""
+        for stop, order in list(self.blocked.items()):
+            if order in changed and self.blocked.pop(stop, None):
+                self.fire(stop)
 
     def _skip_opening(self, watch: Watch, stop: Order) -> None:
         """Count the lots that a roll has closed as the stop's, so that the new month does not open them."""

@@ -412,6 +412,8 @@ class Trader:
                 self.strategy.on_order(stop)
                 if status == "Filled":
                     self.stops.fire(stop)
+        if self.stops.blocked:
+            self.stops.resume(changed)
         if self._held_ticks.stop_orders:
             self._held_ticks.release()
 
@@ -557,7 +559,7 @@ class Trader:
         ordered = watch.contract.instrument_id
         if watch.carry and offset in ("CLOSE", "CLOSEYESTERDAY"):
             month, price_there = self.rolling.route(watch, direction, volume, price)
-            if month is not watch and self.delayed_rolls.product_share(month, volume) == volume:
+            if month is not watch and self.delayed_rolls.fits_exit(month, direction, volume):
                 watch, price = month, price_there
         name = watch.contract.instrument_id
         if price is None:  # a MARKET order reserves margin at the price limit, which is huge if the data has none
