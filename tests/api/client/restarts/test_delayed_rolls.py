@@ -1,9 +1,12 @@
 """While a roll waits, a closing stop protects the lots in the old month. `vnpy/roll_restarts.py` checks templates."""
 
 from collections import Counter
+from functools import partial
+from types import SimpleNamespace as Body
 
 import pytest
 
+from qaexchange import errors
 from qaexchange.requests import NewOrder
 from qaexchange.strategy import Strategy
 from tests.api.client.restarts.market import Products, month_of
@@ -470,3 +473,236 @@ def test_an_exit_that_replaces_a_cancelled_one_does_not_wait_for_the_roll():
     steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), lambda _: actions.append(replace)]
     market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
     assert +market.held == {(OLD, "BUY"): 2}
+
+
+def resting(market):
+    return [(order.instrument_id, order.volume, order.price) for order in market.orders().items]
+
+
+def queue(actions, action):
+    """Return a step that gives the strategy an action for its next tick."""
+    return lambda _: actions.append(action)
+
+
+def own_take_profit(strategy):
+    strategy.submit(OLD, "SELL", "CLOSE", 2, 1_050)
+
+
+def replace_exit(strategy):
+    for order in strategy.orders("ru"):
+        if order.status != "Waiting":
+            strategy.cancel(order)
+    strategy.submit("ru", "SELL", "CLOSE", 3)
+
+
+def reject_cancels(market):
+    """Reject all cancels, as the last minute of an auction does. Return the list of their order ids."""
+    order_ids = []
+
+    def cancel(_, order_id, **__):
+        order_ids.append(order_id)
+        raise errors.Rejected("this phase takes no cancels", code=4005)
+
+    market.patch.setattr(market, "cancel", cancel)
+    return order_ids
+
+
+def accept_cancels(market):
+    market.patch.setattr(market, "cancel", partial(Products.cancel, market))
+
+
+@pytest.mark.parametrize("restarts", [1, 2])
+def test_a_restart_keeps_a_named_months_own_orders_and_cancels_the_products(restarts):
+    def check(_):
+        seen.append(resting(market))
+
+    actions, seen = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1), queue(actions, own_take_profit)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT, Products.kill)
+    for _ in range(restarts):
+        market.start(acting(actions), ["ru", OLD], *WAIT, check, Products.kill)
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT, check, move(60), *WAIT)
+    assert seen == [[(OLD, 2, 1_050)]] * (restarts + 1)
+    assert +market.held == {(NEW, "BUY"): 3}
+
+
+def test_a_roll_that_came_while_the_run_was_down_cancels_the_orders_in_a_named_month():
+    actions, seen = [], []
+    market = Products()
+    market.start(acting(actions), ["ru", OLD], *WAIT, queue(actions, own_take_profit), *WAIT, Products.kill)
+    suspend_and_roll(market)
+    market.start(acting(actions), ["ru", OLD], *WAIT, lambda _: seen.append(resting(market)))
+    assert seen == [[]]
+
+
+@pytest.mark.parametrize("recovers", [False, True])
+@pytest.mark.parametrize("has_cancelled", [False, True])
+def test_a_rejected_cancel_does_not_block_a_stop(has_cancelled, recovers):
+    def cancel(strategy):
+        if has_cancelled:
+            strategy.cancel(next(order for order in strategy.orders() if order.status == "Accepted"))
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 3), reject_cancels]
+    steps += [queue(actions, cancel), move(-20), move(20 if recovers else 0), accept_cancels]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+def test_a_rejected_cancel_at_a_restart_does_not_block_the_roll():
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 3)]
+    market.start(acting(actions), ["ru", OLD], *steps, Products.kill)
+    with pytest.MonkeyPatch.context() as market.patch:
+        reject_cancels(market)
+        market.start(acting(actions), ["ru", OLD], accept_cancels, resume, *WAIT, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2, (NEW, "BUY"): 3}
+
+
+def test_a_stop_does_not_repeat_a_rejected_cancel_at_every_tick():
+    def stop_the_clock(_):
+        tick, time_ns = market.tick, market.tick(OLD).time_ns
+        market.patch.setattr(market, "tick", lambda name: Body(**vars(tick(name)) | {"time_ns": time_ns}))
+        cancels.append(reject_cancels(market))
+
+    actions, cancels = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 3), stop_the_clock, move(-20)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT, *WAIT, Products.kill)
+    assert len(cancels[0]) == 1
+
+
+@pytest.mark.parametrize(("lots", "outcome"), [(1, ("Filled", 2)), (2, ("Filled", 1)), (3, ("Cancelled", 0))])
+def test_a_replacement_closes_only_the_lots_that_the_cancelled_exit_has_left(lots, outcome):
+    def replace(strategy):
+        fill_before_cancels(market, market.patch)
+        strategy.cancel_all("ru")
+        replacements.append(strategy.submit("ru", "SELL", "CLOSE", 3))
+
+    actions, replacements = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, lots), queue(actions, replace)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+    assert [(order.status, order.filled_volume) for order in replacements] == [outcome]
+
+
+@pytest.mark.parametrize("times", [1, 3])
+@pytest.mark.parametrize("resumes", [False, True])
+def test_a_replacement_outlasts_a_rejected_cancel(resumes, times):
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), reject_cancels]
+    steps += [queue(actions, replace_exit)] * times + [resume] * resumes
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT, accept_cancels, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+def test_a_restart_does_not_take_a_named_months_order_for_a_held_replacement():
+    def sell(strategy):
+        kill_after_next_order(market)
+        strategy.submit(OLD, "SELL", "CLOSE", 2)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), reject_cancels]
+    market.start(acting(actions), ["ru", OLD], *steps, queue(actions, replace_exit), queue(actions, sell), *WAIT)
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 3}
+
+
+def kill_after_next_order(market):
+    def submit(new):
+        Products.submit(market, new)
+        market.kill()
+
+    market.patch.setattr(market, "submit", submit)
+
+
+@pytest.mark.parametrize(("name", "price", "left"), [("ru", 1_170, {}), (OLD, 970, {(NEW, "BUY"): 1})])
+def test_a_triggered_stop_is_restored_without_the_other_positions_trades(name, price, left):
+    """The run is killed before the stop's order leaves. Then the other position's resting order fills."""
+
+    def place(strategy):
+        strategy.cancel_all("ru")
+        strategy.submit_stop(name, "SELL", "CLOSE", 3 if name == "ru" else 2, price)
+        if name == "ru":
+            own_take_profit(strategy)
+
+    def fall(_):
+        market.patch.setattr(market, "submit", lambda _: market.kill())
+        market.move("ru", -30)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), queue(actions, place), *WAIT]
+    if name == OLD:
+        steps += resting_exit(actions, market, 2)
+    market.start(acting(actions), ["ru", OLD], *steps, fall, *WAIT)
+    market.move("ru", 90)
+    assert market.held[OLD, "BUY"] == 3
+    idle = type("Actor", (Strategy,), {"on_start": lambda _: None})
+    market.start(idle, ["ru", OLD], *WAIT, move(-90), *WAIT, resume, *WAIT)
+    assert +market.held == left
+
+
+def test_a_products_orders_include_its_exit_in_a_named_month():
+    def look(strategy):
+        seen.extend((order.instrument_id, order.volume) for order in strategy.orders("ru"))
+
+    actions, seen = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1), queue(actions, own_take_profit)]
+    market.start(acting(actions), ["ru", OLD], *steps, queue(actions, look), *WAIT)
+    assert seen == [(OLD, 1), (NEW, 99)]
+
+
+def test_an_exit_in_a_named_month_stays_the_products_through_a_second_roll():
+    def roll(_):
+        market.rolls["ru"] += 1
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), roll, *WAIT, move(10)]
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2, (month_of("ru", 2), "BUY"): 1}
+
+
+def test_an_exit_in_a_named_month_grows_only_to_the_products_lots():
+    def modify(change):
+        market.resting[change.order_id].volume = change.volume
+
+    def grow(strategy):
+        market.patch.setattr(market, "modify", modify, raising=False)
+        strategy.modify(next(order for order in strategy.orders() if order.status == "Accepted"), volume=5)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1), queue(actions, grow)]
+    market.start(acting(actions), ["ru", OLD], *steps, move(10), *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2}
+
+
+def test_a_named_months_take_profit_does_not_end_the_products_target():
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), queue(actions, own_take_profit)]
+    steps += [queue(actions, lambda strategy: strategy.target("ru", 4)), move(50)]
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 4}
+
+
+def test_a_named_months_stop_cancels_its_own_take_profit_and_not_the_products_exit():
+    def protect(strategy):
+        own_take_profit(strategy)
+        strategy.submit_stop(OLD, "SELL", "CLOSE", 2, 980)
+
+    actions, seen = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 3), queue(actions, protect), move(-10)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT, lambda _: seen.append(resting(market)))
+    assert seen == [[(OLD, 3, 1_000)]]
+    assert +market.held == {(OLD, "BUY"): 3}

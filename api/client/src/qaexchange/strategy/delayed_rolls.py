@@ -10,9 +10,7 @@ from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from qaexchange.requests import Direction
 from qaexchange.strategy.host import BarHost, Trigger, Watch
-from qaexchange.strategy.records import Order
 from qaexchange.strategy.stops import has_reached
 
 if TYPE_CHECKING:
@@ -79,36 +77,6 @@ class DelayedRolls:
             move.checked_tick = old.tick
             move.reached = {guard for guard in guards if has_reached(old.tick, guard)}
         return [guard for guard in guards if guard in move.reached]
-
-    def product_orders(self, old: Watch) -> list[Order]:
-        """Return the live orders of the product's roll, stops and exits in its old month."""
-        move = self._trader.rolling.moves.get(old)
-        if move is None or old is not move.old:
-            return []
-        return [order for order in (*move.exits, old.order) if order and order.alive]
-
-    def product_share(self, old: Watch, volume: int) -> int:
-        """Return the part of `volume` that a product may close in its old month. A named month's own lots stay.
-
-        An order counts until its cancel is confirmed, because it may still fill.
-        """
-        if not old.named:
-            return volume
-        return max(0, min(volume, _free_lots(old, self.product_orders(old))))
-
-    def fits_exit(self, old: Watch, direction: Direction, volume: int) -> bool:
-        """Return True if the strategy's own exit may go to the old month, instead of waiting for the roll.
-
-        It may replace the orders that are being cancelled, as it may in any month.
-        """
-        uncancelled = self._trader.closing_orders(old.contract.instrument_id, direction)
-        # A pending order arrives before its cancel.
-        orders = [order for order in self.product_orders(old) if order in uncancelled or order.status == "Pending"]
-        return not old.named or volume <= _free_lots(old, orders)
-
-
-def _free_lots(old: Watch, orders: Collection[Order]) -> int:
-    return abs(old.carry) - sum(order.volume - order.filled_volume for order in orders)
 
 
 def _fire(new: Watch, key: object, trigger: Trigger, stop: Any) -> None:

@@ -72,7 +72,7 @@ class Rolling:
         new = product.main
         earlier = self.moves.pop(old, None)
         if earlier and not old.carry and earlier.old is not new:  # the last roll is still waiting
-            move = Move(product, earlier.old, new, is_delayed=True)
+            move = Move(product, earlier.old, new, is_delayed=True, exits=earlier.exits)
         else:
             move = Move(product, old, new)
         if old.triggers:  # they are about to shift by the gap

@@ -97,10 +97,11 @@ class StopKeeper:
         if not months:
             return {}
         trader = self._trader
-        product_orders = [order for old in months for order in trader.delayed_rolls.product_orders(old)]
+        product_orders = [order for old in months for order in trader.named_months.product_orders(old)]
         by_id: dict[str, bool] = {}
         for order in trader.orders(None):
-            if order.status != "Waiting" and trader.watches[order.instrument_id] in months:
+            is_sent = order.status != "Waiting" and order not in trader.named_months.held
+            if is_sent and trader.watches[order.instrument_id] in months:
                 by_id.setdefault(order.order_id, order in product_orders)
         return by_id
 
@@ -132,7 +133,7 @@ class StopKeeper:
         saved_months = self._saved_months()
         for key, product in self._trader.products.items():
             if key in saved_months or key in self._file.content.rolling or (product.code and not product.main.named):
-                self._trader.traded(key)
+                self._trader.traded(key, resumed=self._file.content.staying)
             for old in product.former:
                 staying = overlap(self._staying_lots(old), -old.carry)
                 old.carry += staying
@@ -140,11 +141,12 @@ class StopKeeper:
                 self._resume_exits(old)
 
     def _resume_exits(self, old: Watch) -> None:
-        """Take over the product's orders in a named month, because they can fill before the roll's cancel arrives."""
+        """Cancel the product's orders in a named month, and count them until they end. The month's own ones stay."""
         move = self._trader.rolling.moves.get(old)
         for order in self._host.inherited:
             if move and order.instrument_id == old.month and self._is_for_product(order.order_id):
                 self._trader.rolling.note_exit(move.new, order)
+                self._trader.cancel(order)
 
     def _is_for_product(self, order_id: str) -> bool:
         """Return True if the last run has placed an order in a named month for the product."""
@@ -216,16 +218,20 @@ class StopKeeper:
     def _fired_lots(self, stops: Sequence[SavedStop], trades: Sequence[models.Trade]) -> Counter[Side]:
         """Count the lots that triggered stops have closed between the last save and the end of their run."""
         triggered = [stop for stop in stops if stop.is_firing]
-        firing: dict[Side, Side] = {}  # the side of a trade -> that of its stop
+        by_product: dict[Side, Side] = {}  # the side of a trade -> that of its stop
         for stop in triggered:
             if stop.product:  # during a roll, it trades in the old month
-                firing |= {(month, stop.direction): side_of(stop) for month in self._main_months(stop.product)}
-        firing |= {side_of(stop): side_of(stop) for stop in triggered}
+                by_product |= {(month, stop.direction): side_of(stop) for month in self._main_months(stop.product)}
+        by_month = {side_of(stop): side_of(stop) for stop in triggered}
+        firing = by_product | by_month
         closes = [trade for trade in trades if trade.offset != "OPEN" and side_of(trade) in firing]
         fired = Counter[Side]()
         for trade, mark in self._host.reader.own_trades(closes):
-            if not mark.for_target:
-                fired[firing[side_of(trade)]] += trade.volume
+            stop_sides = firing
+            if trade.instrument_id in self._file.content.staying:  # it holds two positions
+                stop_sides = by_product if self._is_for_product(trade.order_id) else by_month
+            if not mark.for_target and side_of(trade) in stop_sides:
+                fired[stop_sides[side_of(trade)]] += trade.volume
         return fired
 
     def _main_months(self, product: str) -> set[str]:

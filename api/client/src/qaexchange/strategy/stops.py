@@ -105,14 +105,14 @@ class Stops:
     def _claim_lots(self, stop: Any, move: Move, volume: int) -> int:
         """Return the part of `volume` that a stop may close in the old month now. Cancel the exits in its way."""
         trader = self._trader
-        share = trader.delayed_rolls.product_share(move.old, volume)
+        share = trader.named_months.product_share(move.old, volume)
         missing = volume - share
-        uncancelled = trader.closing_orders(move.old.contract.instrument_id, stop.direction)
         for order in move.exits:
             if missing > 0 and order.alive and order not in self.sent:
                 missing -= order.volume - order.filled_volume
                 self.blocked[stop] = order
-                if order in uncancelled and order.status != "Pending":  # a pending order arrives before its cancel
+                is_pending = order.status == "Pending"  # it would arrive before its cancel
+                if not is_pending and not trader.is_being_cancelled(order):
                     trader.cancel(order)
         return share
 
@@ -137,7 +137,8 @@ class Stops:
         """Cancel the resting orders that reserve the lots which a stop needs, such as a take profit."""
         trader = self._trader
         rolling = trader.watches[month].order if month != stop.instrument_id else None  # it ends before a cancel
-        for order in trader.orders(month):
+        product_orders = trader.named_months.product_orders(trader.watches[month])
+        for order in sorted(trader.orders(month), key=lambda order: order in product_orders):  # the month's own first
             closes = order.direction == stop.direction and order.offset != "OPEN" and order.status != "Waiting"
             free = sum(lots for _, lots in trader.closing(month, stop.direction, volume))
             if closes and free < volume and order not in self.sent and order is not rolling:

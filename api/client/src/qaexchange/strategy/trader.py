@@ -23,6 +23,7 @@ from qaexchange.strategy.base import Strategy
 from qaexchange.strategy.delayed_rolls import DelayedRolls
 from qaexchange.strategy.held_ticks import HeldTicks
 from qaexchange.strategy.host import Change, DayPlayer, Host, Request, Roll, Trigger, Watch
+from qaexchange.strategy.named_months import NamedMonths
 from qaexchange.strategy.products import ADJUSTMENTS, Product, product_key
 from qaexchange.strategy.records import (
     HISTORY_MAX,
@@ -98,6 +99,7 @@ class Trader:
         self._held_ticks = HeldTicks(self)
         self.rolling = Rolling(self)
         self.delayed_rolls = DelayedRolls(self)
+        self.named_months = NamedMonths(self)
         self._moves = self.rolling.moves
         self.delivering: Iterable[Bar] = ()  # the bars of the current callback
         # These read the bars for `on_bar` and `on_all_bars`. A live host replaces them.
@@ -200,6 +202,7 @@ class Trader:
             priced = [watch for watch, old in zip(ticks, earlier, strict=True) if watch.tick is not old]
             for move in self.delayed_rolls.review(priced):
                 self.fire_stops(move.old)
+            self.named_months.repeat_cancels()
 
     def tick(self, watch: Watch, tick: Tick) -> None:
         """Deliver the bars that have finished and then a tick, unless it shows nothing new."""
@@ -313,6 +316,7 @@ class Trader:
                 product.former.append(old)
             if product.traded:
                 self._move(product, old)
+                self.rolling.cancel_orders(old)
         if changed:
             self._list_instruments()
         return changed
@@ -328,7 +332,6 @@ class Trader:
         self._shift_stops(product, old)
         new.triggers |= old.triggers
         old.triggers.clear()
-        self.rolling.cancel_orders(old)
 
     def _shift_stops(self, product: Product, old: Watch) -> None:
         if not old.triggers:
@@ -382,6 +385,7 @@ class Trader:
         for fill in fills:
             watch, lots = self.watches[fill.instrument_id], fill.volume if fill.direction == "BUY" else -fill.volume
             watch.position += lots
+            carry = watch.carry
             if self._moves and watch in self._moves and not is_expiry(fill.trade_id):
                 self.rolling.filled(watch, fill, lots)
             if is_expiry(fill.trade_id):
@@ -389,10 +393,13 @@ class Trader:
             elif watch.carry and watch.order is not None and watch.order.order_id == fill.order_id:
                 watch.carry = watch.carry - lots if 0 < lots / watch.carry < 1 else 0  # a target may go elsewhere
             if self.submitted:
-                self._end_opposed_target(watch, fill, lots)
-        if self._moves:
+                self._end_opposed_target(watch, fill, lots, has_closed_rolling_lots=watch.carry != carry)
+        is_rolling = bool(self._moves)
+        if is_rolling:
             changes = [*changes, *self.rolling.release(changes)]
         changed = list(filter(None, map(self._update, changes)))
+        if is_rolling:
+            changed += filter(None, map(self._update, self.named_months.release()))
         stops = [(one.status, self.stops.update(one)) for one in changes] if self.stops.sent else ()
         for fill in fills:
             self.strategy.on_fill(fill)
@@ -417,9 +424,10 @@ class Trader:
         if self._held_ticks.stop_orders:
             self._held_ticks.release()
 
-    def _end_opposed_target(self, watch: Watch, fill: Fill, lots: int) -> None:
+    def _end_opposed_target(self, watch: Watch, fill: Fill, lots: int, *, has_closed_rolling_lots: bool) -> None:
         """End a target that would undo the fill of the strategy's own order, such as a take profit."""
-        if watch in self._moves:  # the target has moved to the new month already
+        is_for_product = has_closed_rolling_lots or not watch.named
+        if is_for_product and watch in self._moves:  # the target has moved to the new month already
             watch = self._moves[watch].new
         if watch.target is None:
             return
@@ -468,14 +476,19 @@ class Trader:
             raise ValueError(f"the strategy does not trade {name!r}; its instruments are {shown}")
         return self._names[name]
 
-    def traded(self, name: str) -> Watch:
-        """Like `watch`, for an order. From the first order in a product on, its position rolls."""
+    def traded(self, name: str, resumed: Collection[str] = ()) -> Watch:
+        """Like `watch`, for an order. From the first order in a product on, its position rolls.
+
+        The months in `resumed` keep their orders, because an earlier run has begun their roll.
+        """
         watch = self.watch(name)
         product = self._codes.get(name) or self._mains.get(watch)
         if product is not None and not product.traded:
             product.traded = True
             for old in product.former:
                 self._move(product, old)
+                if old.month not in resumed:
+                    self.rolling.cancel_orders(old)
         return watch
 
     def position(self, name: str) -> int:
@@ -492,9 +505,15 @@ class Trader:
         if name is None:
             return [*self._alive, *self.stops.waiting]
         months = [self.watch(name).contract.instrument_id]
+        exits: list[Order] = []
         if name in self._codes:  # during a roll, an exit may be in the old month
-            months += (old.contract.instrument_id for old in self._codes[name].former if not old.named)
-        return [order for order in (*self._alive, *self.stops.waiting) if order.instrument_id in months]
+            for old in self._codes[name].former:
+                if old.named:
+                    exits += self.named_months.product_orders(old)
+                else:
+                    months.append(old.contract.instrument_id)
+        orders = (*self._alive, *self.stops.waiting)
+        return [order for order in orders if order.instrument_id in months or order in exits]
 
     def orders_to_cancel(self, name: str | None) -> list[Order]:
         """Like `orders`, but a product code also covers the months that the strategy's `instruments` name."""
@@ -559,7 +578,7 @@ class Trader:
         ordered = watch.contract.instrument_id
         if watch.carry and offset in ("CLOSE", "CLOSEYESTERDAY"):
             month, price_there = self.rolling.route(watch, direction, volume, price)
-            if month is not watch and self.delayed_rolls.fits_exit(month, direction, volume):
+            if month is not watch and self.named_months.fits_exit(month, volume):
                 watch, price = month, price_there
         name = watch.contract.instrument_id
         if price is None:  # a MARKET order reserves margin at the price limit, which is huge if the data has none
@@ -570,10 +589,10 @@ class Trader:
         if not plain or direction not in _DIRECTIONS or offset not in _OFFSETS:
             new = _with_terms(new, terms)
         order = Order(name, direction, offset, volume, price)
-        self._send(Request(order, new, None, None, plain, may_shrink))
-        self._alive[order] = False
         if name != ordered:
             self.rolling.note_exit(self.watches[ordered], order)
+        self._send(Request(order, new, None, None, plain, may_shrink))
+        self._alive[order] = False
         if may_shrink and price is None:  # targets and rolls give a price
             self._held_ticks.stop_orders[order] = ordered
         elif not may_shrink:
@@ -612,9 +631,12 @@ class Trader:
             self._send(Request(order))
             self._alive[order] = True
 
+    def is_being_cancelled(self, order: Order) -> bool:
+        return self._alive.get(order, False)
+
     def _send(self, request: Request) -> None:
         self._count_request()
-        (self.rolling if self._moves else self.host).send(request)
+        (self.named_months if self._moves else self.host).send(request)
 
     def _count_request(self) -> None:
         self.requests += 1
@@ -640,7 +662,7 @@ class Trader:
 
     def pursue(self, watch: Watch) -> None:
         """Send the next order of a target or a roll, if one is due."""
-        if self._moves and self.rolling.held:
+        if self._moves and (self.rolling.held or self.named_months.held):
             self.report((), ())  # a locked limit leaves nothing else to report
         missing = watch.carry if watch.target is None else watch.target - watch.position
         if not missing:
@@ -648,7 +670,7 @@ class Trader:
         if self._moves and watch in self._moves:
             missing = self.rolling.allowed(watch, missing)
             if watch.target is None and watch is self._moves[watch].old:
-                lots = self.delayed_rolls.product_share(watch, abs(missing))
+                lots = self.named_months.product_share(watch, abs(missing))
                 missing = lots if missing > 0 else -lots
         if not missing:
             return
