@@ -551,6 +551,21 @@ def test_a_rejected_cancel_does_not_block_a_stop(has_cancelled, recovers):
     assert +market.held == {(OLD, "BUY"): 2}
 
 
+@pytest.mark.parametrize("has_cancelled", [False, True])
+def test_a_rejected_cancel_of_a_take_profit_does_not_block_a_stop_without_a_roll(has_cancelled):
+    def cancel(strategy):
+        if has_cancelled:
+            strategy.cancel(next(order for order in strategy.orders() if order.status == "Accepted"))
+
+    actions = []
+    market = Products()
+    steps = [*WAIT, queue(actions, lambda strategy: strategy.submit("ru", "SELL", "CLOSE", 3, 1_050)), *WAIT]
+    steps += [reject_cancels, queue(actions, cancel), move(-40), accept_cancels]
+    with pytest.MonkeyPatch.context() as market.patch:
+        market.start(acting(actions), ["ru"], *steps, *WAIT, *WAIT)
+    assert not +market.held
+
+
 def test_a_rejected_cancel_at_a_restart_does_not_block_the_roll():
     actions = []
     market = Products()

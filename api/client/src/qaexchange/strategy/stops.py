@@ -141,7 +141,8 @@ class Stops:
         for order in sorted(trader.orders(month), key=lambda order: order in product_orders):  # the month's own first
             closes = order.direction == stop.direction and order.offset != "OPEN" and order.status != "Waiting"
             free = sum(lots for _, lots in trader.closing(month, stop.direction, volume))
-            if closes and free < volume and order not in self.sent and order is not rolling:
+            is_in_the_way = free < volume or trader.is_being_cancelled(order)  # that cancel may have been rejected
+            if closes and is_in_the_way and order not in self.sent and order is not rolling:
                 trader.cancel(order)
 
     def update(self, change: Change) -> Order | None:
