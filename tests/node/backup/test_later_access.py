@@ -171,7 +171,7 @@ def check_user(restored, timeline, reported, new_password_of):
     """Compare a restored user with her access at the restored entry and after each later one."""
     then, end = timeline[0], timeline[-1]
     if then.status == UserStatus.DELETED:
-        assert restored.status == UserStatus.DELETED and f"{then.name} (" not in reported
+        assert restored.status == UserStatus.DELETED and f"{then.name} (U" not in reported
         return
     assert set(restored.keys) == then.keys & end.keys
     was_barred = any(one.status != UserStatus.ACTIVE for one in timeline)
@@ -194,7 +194,7 @@ def check_user(restored, timeline, reported, new_password_of):
 
     now = (set(restored.keys), restored.status, roles, codes, restored.email, keeps_password)
     is_affected = now != (then.keys, then.status, then.roles, then.codes, then.email, True)
-    assert (f"{then.name} (" in reported) == (is_affected or end.status == UserStatus.DELETED)
+    assert (f"{then.name} (U" in reported) == (is_affected or end.status == UserStatus.DELETED)
 
 
 def store_log(log, rng, point, how, tmp_path):
