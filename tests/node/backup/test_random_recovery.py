@@ -29,6 +29,8 @@ async def settle(exchange):
     day = (await exchange.cluster.settled()).machine.trading_day
     await exchange.apply(SettleDay(day))
     await until(lambda: all(node.history.trading_day > day for node in exchange.members.values()))
+    for node in exchange.members.values():
+        node.history.drain()  # the archiver only sees rows that are stored
 
 
 async def back_up(exchange):
