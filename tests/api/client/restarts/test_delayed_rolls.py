@@ -566,6 +566,18 @@ def test_a_rejected_cancel_of_a_take_profit_does_not_block_a_stop_without_a_roll
     assert not +market.held
 
 
+def test_a_rejected_cancel_of_a_take_profit_does_not_block_a_roll():
+    def roll(market):
+        market.rolls["ru"] += 1
+
+    actions = []
+    market = Products()
+    steps = [*WAIT, queue(actions, lambda strategy: strategy.submit("ru", "SELL", "CLOSE", 3, 1_050)), *WAIT]
+    with pytest.MonkeyPatch.context() as market.patch:
+        market.start(acting(actions), ["ru"], *steps, reject_cancels, roll, *WAIT, accept_cancels, *WAIT, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 3}
+
+
 def test_a_rejected_cancel_at_a_restart_does_not_block_the_roll():
     actions = []
     market = Products()

@@ -8,17 +8,15 @@ cancel frees nothing, because the order may fill first, or the exchange may reje
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from qaexchange.strategy.host import Change, Request, Watch
-from qaexchange.strategy.records import SECOND_NS, Order
+from qaexchange.strategy.records import Order
 
 if TYPE_CHECKING:
     from qaexchange.strategy.trader import Trader
-
-CANCEL_AGAIN_NS: Final = 5 * SECOND_NS
 
 
 class NamedMonths:
@@ -28,7 +26,6 @@ class NamedMonths:
         self._trader = trader
         self.held: dict[Order, list[Request]] = {}  # the exits that wait for a cancel, each with its requests
         self._raised: dict[Order, int] = {}  # the larger volume of each exit whose modification is unconfirmed
-        self._cancel_due_ns: dict[Order, int] = {}
 
     def product_orders(self, old: Watch) -> list[Order]:
         """Return the live orders of the product's roll, stops and exits in its old month, if that month is named."""
@@ -110,15 +107,3 @@ class NamedMonths:
         del self.held[first.order]
         for request in requests:
             self.send(request)
-
-    def repeat_cancels(self) -> None:
-        """Cancel again the product's orders that have outlived a cancel. Its stops, exits and roll wait for them."""
-        trader = self._trader
-        now_ns = trader.host.now_ns()
-        sent = [order for watch in trader.rolling.moves for order in self._sent_orders(watch)]
-        cancelled = filter(trader.is_being_cancelled, sent)
-        self._cancel_due_ns = {order: self._cancel_due_ns.get(order, now_ns + CANCEL_AGAIN_NS) for order in cancelled}
-        for order, due_ns in self._cancel_due_ns.items():
-            if now_ns >= due_ns:
-                self._cancel_due_ns[order] = now_ns + CANCEL_AGAIN_NS
-                trader.cancel(order)

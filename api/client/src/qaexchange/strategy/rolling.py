@@ -5,17 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
 from qaexchange.requests import Direction
 from qaexchange.strategy.host import NEVER, Change, Request, Trigger, Watch
 from qaexchange.strategy.products import Product, evening_ns
-from qaexchange.strategy.records import Fill, Order, Tick, time_of
+from qaexchange.strategy.records import SECOND_NS, Fill, Order, Tick, time_of
 
 if TYPE_CHECKING:
     from qaexchange.strategy.trader import Trader
+
+CANCEL_AGAIN_NS: Final = 5 * SECOND_NS
 
 
 @dataclass
@@ -64,6 +66,7 @@ class Rolling:
         self.resent: set[Order] = set()  # those from after the last close. They wait for the lots without a time limit
         self.fills: dict[Fill, tuple[str, int]] = {}  # the fills of rolls, with the old month and the lots that roll
         self.unseen: Fill | None = None  # the last fill that `carry` includes, until a template has seen it
+        self._cancel_due_ns: dict[Order, int] = {}
         self.is_own_order: Callable[[str], bool] = lambda _: True  # a live run may share its account
         self.by_side = False  # a vn.py template rolls its own side, and a native strategy the net position
         self.lots_after: dict[tuple[str, str], int] = {}  # of a live run; see `StopKeeper.count`
@@ -109,6 +112,22 @@ class Rolling:
                 f"cancelling order {order.order_id}, because it reserves lots that the roll of {name} must close"
             )
             trader.cancel(order)
+
+    def repeat_cancels(self) -> None:
+        """Cancel again the orders in old months that have outlived a cancel, which the exchange may have rejected.
+
+        They reserve lots that a roll, a stop or an exit needs.
+        """
+        trader = self._trader
+        now_ns = trader.host.now_ns()
+        old_months = {move.old.contract.instrument_id for move in self.moves.values()}
+        orders = [order for order in trader.orders(None) if order.instrument_id in old_months]
+        cancelled = filter(trader.is_being_cancelled, orders)
+        self._cancel_due_ns = {order: self._cancel_due_ns.get(order, now_ns + CANCEL_AGAIN_NS) for order in cancelled}
+        for order, due_ns in self._cancel_due_ns.items():
+            if now_ns >= due_ns:
+                self._cancel_due_ns[order] = now_ns + CANCEL_AGAIN_NS
+                trader.cancel(order)
 
     def allowed(self, watch: Watch, missing: int) -> int:
         """Return the part of `missing` that may trade now. The new month's turn starts the closing trade."""

@@ -202,7 +202,7 @@ class Trader:
             priced = [watch for watch, old in zip(ticks, earlier, strict=True) if watch.tick is not old]
             for move in self.delayed_rolls.review(priced):
                 self.fire_stops(move.old)
-            self.named_months.repeat_cancels()
+            self.rolling.repeat_cancels()
 
     def tick(self, watch: Watch, tick: Tick) -> None:
         """Deliver the bars that have finished and then a tick, unless it shows nothing new."""
