@@ -28,7 +28,10 @@ def run_shipped_file(tmp_path, bug="", only=""):
         done = hosts.attach(file)
         print(done.stdout)
         assert [hosts.firewall(name) for name in NAMES] == ["", "", ""]
-    assert not directory.load_run(tmp_path / "run").unhealed
+    run = directory.load_run(tmp_path / "run")
+    if run.unhealed:  # attach cannot tell a fault that is still active from a node that the bug has stopped
+        assert bug and run.stuck
+        assert "Its heal succeeded" in run.unhealed and "not running" in run.unhealed
     return done.returncode, directory.load_verdict(tmp_path / "run")
 
 
