@@ -34,7 +34,7 @@ from node.exchange.commands import (
 from node.exchange.contracts import source_limits
 from node.exchange.contracts.instruments import Instrument, Venue, day_limits, find_fault
 from node.exchange.contracts.product_changes import NO_CHANGES
-from node.exchange.contracts.schedule import after_change, in_force, scheduled_event, values_of
+from node.exchange.contracts.schedule import Values, after_change, in_force, scheduled_event, values_of
 from node.exchange.contracts.term_change_state import RunningChange
 from node.exchange.events import Event, InstrumentListed, InstrumentModified, InstrumentStatusChanged, PriceBandSet
 from node.exchange.execution import auction, limit_priority, private_orders
@@ -195,7 +195,7 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
     limit_priority.follow_limits(instrument)
     events.append(InstrumentModified(instrument.instrument_id, instrument.version))
     if instrument.schedule is not None:
-        instrument.schedule = after_change(instrument.schedule, old, command)
+        set_ordinary_values(instrument, after_change(instrument.schedule, old, command).ordinary)
         if values_of(terms) != values_of(command):
             events.append(scheduled_event(terms))
     events += cleared
@@ -214,6 +214,18 @@ def modify_instrument(state: State, command: ModifyInstrument, raw: bytes, event
             return
         follow_terms(state, instrument, events)
     follow_phase(state, instrument, events)
+
+
+def set_ordinary_values(instrument: Instrument, ordinary: Values) -> None:
+    """Store the values to which a schedule returns. The withdrawal quotas can count them before they are in force."""
+    schedule = instrument.schedule
+    if schedule is None or schedule.ordinary == ordinary:
+        return
+    instrument.schedule = replace(schedule, ordinary=ordinary)
+    if instrument.rules.reserves_margin_steps:
+        for account in instrument.holders.values():
+            if account.awaits_higher_margin():
+                account.mark_quota_changed()
 
 
 def follow_phase(state: State, instrument: Instrument, events: list[Event]) -> None:

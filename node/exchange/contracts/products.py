@@ -128,8 +128,7 @@ def _inherit(state: State, month: Instrument, changes: ProductChanges, events: l
 def _apply(state: State, change: MonthChange, events: list[Event], in_steps_by: str = "") -> None:
     """Give a month its new terms. If `in_steps_by` names the requesting user, the holders follow in steps."""
     month, old = change.month, change.month.terms
-    if month.schedule is not None:
-        month.schedule = replace(month.schedule, ordinary=values_of(change.ordinary))
+    listing.set_ordinary_values(month, values_of(change.ordinary))
     if change.in_force == old:
         return
     limits = month.lower_limit_ticks, month.upper_limit_ticks

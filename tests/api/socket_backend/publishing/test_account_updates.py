@@ -22,6 +22,8 @@ from tests.node.exchange.stream.mixed import MixedStream, small_budgets
 
 COPPER = "SHFE.cu2701"
 AT_LAST_PRICE = dict.fromkeys(("position_profit", "float_profit", "balance", "available", "withdraw_quota"), 0)
+QUICK_SEEDS = (1, 11)  # 11 changes a margin that a locked day keeps from taking effect
+SLOW_SEEDS = [seed for seed in range(1, 21) if seed not in QUICK_SEEDS]
 
 
 class Client:
@@ -75,7 +77,7 @@ def held(sides):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 21))])
+@pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS)])
 def test_pushed_accounts_equal_the_ledger(seed):
     with small_budgets() if seed % 2 else ExitStack():
         stream = MixedStream(seed, recorded=seed % 3 == 0)
