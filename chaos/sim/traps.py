@@ -134,24 +134,26 @@ class Traps:
         return True
 
     def split_vote(self) -> bool:
-        """Split the votes between two candidates of one term, and deliver each vote twice (hazard P7 in
-        consensus/DESIGN.md).
+        """Cut a candidate off with a single voter, and deliver that vote twice (hazard P7 in consensus/DESIGN.md).
+
+        The other nodes are a majority, so they elect a leader of their own in the same term.
         """
         leader = self._leader()
         if leader is None or len(self._processes) < 5:
             return False
-        self._begin(0.6)
-        self._slow_down()
-        *_, one, other = self._others(leader)  # with equal logs, the nodes whose names sort last win
-        self._partition([one], [other])
+        self._begin(2.0)
+        minority: list[Process] = []
 
         def tap(source: str, target: str, frame: bytes) -> None:
-            if wire.decode(frame).message["type"] == "response_vote":
+            kind = wire.decode(frame).message["type"]
+            if kind == "request_vote" and not minority:
+                minority.extend(process for process in self._processes if process.name in (source, target))
+                self._partition(minority, self._others(*minority))
+            elif kind == "response_vote":
                 self._network.repeat(source, target, frame, self._rng.uniform(0.02, 0.1))
 
         self._network.tap = tap
-        leader.kill()
-        self._timeline.after(0.5, partial(self._start, leader))
+        self._power_cycle(leader)
         return True
 
     def false_alarm(self) -> bool:
