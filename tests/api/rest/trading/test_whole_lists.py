@@ -170,6 +170,7 @@ async def test_qifi_has_all_of_todays_trades_as_memory_showed_them(tmp_path, mon
     rng = random.Random(1)
     async with newest_exchange(tmp_path) as cluster:
         node = await cluster.leader()
+        node.machine.matcher.stay_ns = 0  # or the speed of the run would decide whether orders leave memory
         admin, _ = await node.add_trader("root", role=types.Role.ADMIN, cash=0)
         (alice, hers), (_, his) = await node.add_trader("alice", 10**9), await node.add_trader("bob", 10**9)
 
@@ -194,9 +195,10 @@ async def test_qifi_has_all_of_todays_trades_as_memory_showed_them(tmp_path, mon
             assert (await office.post(BUST, json=body)).json()["error"] is None
             read = evicted_trades.HistoryReader.page
 
-            async def read_while_trading(*arguments):
-                await trade(KEPT)
-                return await read(*arguments)
+            async def read_while_trading(reader, request, whose):
+                if request["table"] == "fills":  # the orders are read before the document's state is taken
+                    await trade(KEPT)
+                return await read(reader, request, whose)
 
             with mock.patch.object(evicted_trades.HistoryReader, "page", read_while_trading):
                 document = await data(http, path)
