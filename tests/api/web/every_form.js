@@ -101,9 +101,13 @@ window.pressButton = async (button) => {
   return { name, count, repeats: writes.length - count }
 }
 
-/** Wait until the page has read nothing for some frames. */
+/** Return whether the page still waits for its code or for the user's data, and so has not begun its own reads. */
+const isConnecting = () => /^(connecting|连接中)$/.test(document.querySelector('main > .empty')?.textContent)
+
+/** Wait until the page is shown, and has read nothing for some frames. */
 window.finishReading = async (frames = 8) => {
-  for (let quiet = 0; quiet < frames; quiet = reading ? 0 : quiet + 1) await new Promise(requestAnimationFrame)
+  for (let quiet = 0; quiet < frames; quiet = reading || isConnecting() ? 0 : quiet + 1)
+    await new Promise(requestAnimationFrame)
 }
 
 /** Open a page anew, and wait until it has read all that it shows. */

@@ -23,7 +23,7 @@ def show(page, path, selector):
     if path == "account":  # this form appears last, when the account and then its banks have loaded
         page.get_by_role("button", name="Transfer").wait_for()
     page.locator(selector).first.wait_for(state="attached")
-    page.evaluate("finishReading()")  # a page whose code loads slowly has only now begun to read
+    page.evaluate("finishReading()")
     return page.locator(selector)
 
 
