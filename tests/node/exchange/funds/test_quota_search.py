@@ -11,7 +11,7 @@ from fractions import Fraction
 
 import pytest
 
-from node.exchange.commands import Deposit, RaiseRules, SetSchedule, Withdraw
+from node.exchange.commands import Deposit, ModifyInstrument, ModifyProduct, RaiseRules, SetSchedule, Terms, Withdraw
 from node.exchange.queries import account_figures
 from tests.node.exchange.driver import BUY, SELL, YUAN, Driver, copper, outcome
 
@@ -120,3 +120,31 @@ def test_level_16_keeps_back_exactly_the_margin_of_an_announced_step():
     exchange.do(RaiseRules(16))
     assert exchange.machine.accounts[trader] in exchange.machine.sums.changes.accounts
     assert quota(exchange, trader) == 2_999_999_900  # 665,000 is 95% of 700,000
+
+
+@pytest.mark.parametrize("changed", ["month", "product"])
+def test_a_margin_that_waits_behind_a_locked_day_marks_the_quota_as_changed(changed):
+    aluminium = "SHFE.al2701"
+    exchange = Driver(copper(**TERMS), copper(aluminium, product="al", **TERMS))
+    exchange.begin_day()
+    trader, maker = exchange.account(5_000_000), exchange.account()
+    exchange.do(SetSchedule(MONTHS[0], widenings=[3 * PERCENT], margin_over_limit=11 * PERCENT))
+    exchange.do(SetSchedule(aluminium, [(DAYS[1], 50 * PERCENT, 0, 0)]))
+    for name, ticks in ((MONTHS[0], 7_420), (aluminium, 7_000)):
+        exchange.place(maker, SELL, 10, ticks, instrument=name)
+        exchange.place(trader, BUY, 10, ticks, instrument=name)
+    exchange.place(maker, BUY, 1, 7_420)  # copper closes locked, so its margin is 20% for a day
+    exchange.settle()
+    terms = exchange.machine.instruments[MONTHS[0]].terms
+    before = quota(exchange, trader)
+
+    rate = {"margin_long_rate": 15 * PERCENT}
+    if changed == "month":
+        exchange.do(ModifyInstrument(**{name: getattr(terms, name) for name in Terms.__struct_fields__} | rate))
+    else:
+        exchange.do(ModifyProduct("SHFE.cu", list(rate.items())))
+
+    assert exchange.machine.instruments[MONTHS[0]].terms.margin_long_rate == 20 * PERCENT
+    # After the settlement, 10 lots worth 371,000 each need 15% instead of 10%. The margin may be 95% of the balance.
+    assert (before - quota(exchange, trader)) / YUAN == pytest.approx(185_500 / 0.95, abs=0.01)
+    assert exchange.machine.accounts[trader] in exchange.machine.sums.changes.accounts
