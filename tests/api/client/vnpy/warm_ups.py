@@ -151,3 +151,82 @@ def test_a_kill_during_the_warm_up_loses_nothing_and_repeats_no_stop(fall, left,
     assert (templates[0].pos, templates[0].entry, templates[0].limit) == (left, 1_000, 20)
     market.start(kind, instruments, move(-30), *WAIT, parameters={"risk": 2})
     assert market.held[OLD, "BUY"] == 1
+
+
+def reloading(market, callback, stops):
+    """Return a template like that of `template`, whose `callback` loads bars again once `in_warm_up` has steps."""
+
+    class Holder(template(market, stops, loads_in=callback)):
+        def on_start(self):
+            pass
+
+        def load(self, caller):
+            if market.in_warm_up:
+                super().load(caller)
+
+        def on_tick(self, tick):
+            super().on_tick(tick)
+            self.load("on_tick")
+
+        def on_trade(self, trade):
+            super().on_trade(trade)
+            self.load("on_trade")
+
+    return Holder
+
+
+def run_to_reload(market, kind, steps, *, restarts):
+    """Let the template buy, and then run `steps`, perhaps after a restart."""
+    if restarts:
+        market.start(kind, ["ru"], *WAIT, Products.kill)
+    market.start(kind, ["ru"], *WAIT, *steps, *WAIT)
+
+
+def slow_query(*steps):
+    return lambda market: market.in_warm_up.extend(steps)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("bid_lots", [1, 3])
+def test_both_stops_sell_while_a_started_template_loads_bars(bid_lots, restarts):
+    market = History()
+    market.bid_lots = bid_lots
+    kind = reloading(market, "on_tick", ((970, 2), (960, 1)))
+    left = 1 if bid_lots == 1 else 0  # the first stop goes on after the callback
+    run_to_reload(market, kind, [slow_query(move(-30), move(-10), move(40), holding(left))], restarts=restarts)
+    assert (market.during_query, market.in_warm_up) == ([], [])
+    assert (market.held.total(), market.template.pos) == (0, 0)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("bid_lots", [1, 3])
+def test_a_second_stop_sells_while_the_first_ones_trade_loads_bars(bid_lots, restarts):
+    market = History()
+    market.bid_lots = bid_lots
+    kind = reloading(market, "on_trade", ((970, 2), (960, 1)))
+    run_to_reload(market, kind, [slow_query(move(-10), move(40)), move(-30)], restarts=restarts)
+    assert (market.during_query, market.in_warm_up) == ([], [])
+    assert (market.held.total(), market.template.pos) == (0, 0)
+
+
+def test_a_saved_stop_sells_what_a_take_profit_has_left_while_a_started_template_loads_bars():
+    def take_profit(market):
+        market.template.sell(1_010, 2)
+
+    market = History()
+    kind = reloading(market, "on_tick", ((970, 3),))
+    steps = [take_profit, *WAIT, slow_query(move(10), move(-40), move(30), holding(0))]
+    run_to_reload(market, kind, steps, restarts=True)
+    assert (market.during_query, market.in_warm_up) == ([], [])
+    assert [pos for callback, pos, *_ in market.seen if callback == "on_trade"] == [1, 0]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_kill_while_a_started_template_loads_bars_keeps_the_second_stop(restarts):
+    market = History()
+    kind = reloading(market, "on_tick", ((970, 2), (960, 1)))
+    run_to_reload(market, kind, [slow_query(move(-30), Products.kill)], restarts=restarts)
+    market.start(kind, ["ru"], *WAIT)
+    assert (market.held.total(), market.template.pos) == (1, 1)
+    market.start(kind, ["ru"], move(-10), *WAIT)
+    assert (market.held.total(), market.template.pos) == (0, 0)

@@ -302,9 +302,11 @@ class Leg(ABC):
     def check_pos(self) -> None:
         """Cut `pos` to the lots that the account holds, after a liquidation, an expiry, a bust or a manual trade."""
         self.orders.show_waiting_fills()
-        self.counted = self.watch.position
-        held = sum(self.trader.host.lots(self.watch.contract.instrument_id, self.pos > 0)) + abs(self.watch.carry)
-        self.set_pos(max(-held, min(held, self.pos)))
+        unseen = self.orders.unseen_lots()  # their trades will change `pos` and `counted`
+        self.counted = self.watch.position - unseen
+        pos = self.pos + unseen
+        held = sum(self.trader.host.lots(self.watch.contract.instrument_id, pos > 0)) + abs(self.watch.carry)
+        self.set_pos(max(-held, min(held, pos)) - unseen)
         self.save()
 
     def holding_month(self) -> str:

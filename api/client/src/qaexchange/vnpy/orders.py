@@ -44,6 +44,7 @@ class SentOrder:
     from_stop: bool
     status: Status = _SUBMITTING  # the last one that the template was told
     traded: int = 0  # as far as the template was told
+    ended_lots: int = 0  # traded by the orders that have left `parts`
     parts: list[Order] = field(default_factory=list)  # the exchange's orders, until their ends are reported
     fills: list[Fill] = field(default_factory=list)  # that the template has yet to see
     remainder: Remainder | None = None  # only for a stop on ticks
@@ -151,6 +152,7 @@ class Orders:
             return
         del self._owners[part]
         sent.parts.remove(part)
+        sent.ended_lots += part.filled_volume
         if sent.remainder:
             sent.remainder.subtract(part)
         if sent.parts:
@@ -194,6 +196,15 @@ class Orders:
             elif tick is not sent.remainder.trigger and self._trader.host.quote(month, side == "BUY") is not None:
                 self.unfinished.remove(sent)
                 self._submit(sent, sent.remainder.parts(self._trader, watch, side), None)
+
+    def unseen_lots(self) -> int:
+        """Return the signed lots that have traded, but reach the template only after its current callback."""
+        unseen = 0
+        for sent in self.active.values():
+            filled = sent.ended_lots + sum(part.filled_volume for part in sent.parts)
+            lots = max(0, filled - sent.traded)
+            unseen += lots if sent.direction is Direction.LONG else -lots
+        return unseen
 
     def show_waiting_fills(self) -> None:
         for sent in list(self.active.values()):

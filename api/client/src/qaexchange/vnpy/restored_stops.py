@@ -63,7 +63,9 @@ class TemplateStops(StopOwner):
 
     def own_lots(self, side: Side, held: int) -> int:
         name, _ = side
-        return max(0, min(held, sign_of(side) * round(self._adapter.legs[name].pos)))
+        leg = self._adapter.legs[name]
+        pos = round(leg.pos) + leg.orders.unseen_lots()
+        return max(0, min(held, sign_of(side) * pos))
 
     def counted_lots(self, side: Side, held: int) -> int:
         month, _ = side
@@ -142,5 +144,6 @@ def _due_lots(leg: Leg, sign: int) -> int:
 def _triggered(leg: Leg) -> Iterator[tuple[SentOrder, int]]:
     """Yield the orders of triggered stops, with the lots that they have yet to close."""
     for sent in leg.orders.active.values():
-        if sent.remainder and sent.remainder.closing > 0:
-            yield sent, sent.remainder.closing
+        closed = sum(part.filled_volume for part in sent.parts if part.offset != "OPEN")  # not yet subtracted
+        if sent.remainder and sent.remainder.closing > closed:
+            yield sent, sent.remainder.closing - closed
