@@ -733,3 +733,15 @@ def test_a_named_months_stop_cancels_its_own_take_profit_and_not_the_products_ex
     market.start(acting(actions), ["ru", OLD], *steps, *WAIT, lambda _: seen.append(resting(market)))
     assert seen == [[(OLD, 3, 1_000)]]
     assert +market.held == {(OLD, "BUY"): 3}
+
+
+@pytest.mark.parametrize("order", [("SELL", "CLOSE", 3, 1_050), ("BUY", "OPEN", 1, 950)], ids=["exit", "entry"])
+def test_a_restart_repeats_the_rolls_cancel_in_a_named_month(order):
+    actions, seen = [], []
+    market = Products()
+    steps = [*WAIT, queue(actions, lambda strategy: strategy.submit("ru", *order)), *WAIT]
+    market.start(acting(actions), ["ru", OLD], *steps, reject_cancels, suspend_and_roll, *WAIT, Products.kill)
+    assert len(resting(market)) == 1
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT, lambda _: seen.append(resting(market)))
+    assert +market.held == {(NEW, "BUY"): 3}
+    assert seen == [[]]

@@ -57,6 +57,7 @@ class Saved(msgspec.Struct):
     staying: dict[str, int] = {}  # by each named month that a roll has yet to leave, the lots that do not roll
     # By the id of each live order in those months, True if it is the product's. The next one to be sent has the id "".
     for_product: dict[str, bool] = {}
+    cancelling: list[str] = []  # the ids of the orders in those months whose cancel is unconfirmed
 
     @property
     def is_empty(self) -> bool:

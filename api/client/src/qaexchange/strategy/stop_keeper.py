@@ -75,6 +75,7 @@ class StopKeeper:
             mains=self._mains_to_save(),
             staying={old.month: old.position + old.carry for old in named},
             for_product=self._orders_to_save(named),
+            cancelling=[order.order_id for old in named for order in self._cancelling_orders(old)],
         )
         self._file.write(saved)
 
@@ -104,6 +105,11 @@ class StopKeeper:
             if is_sent and trader.watches[order.instrument_id] in months:
                 by_id.setdefault(order.order_id, order in product_orders)
         return by_id
+
+    def _cancelling_orders(self, old: Watch) -> list[Order]:
+        trader = self._trader
+        cancelling = filter(trader.is_being_cancelled, trader.placed.values())
+        return [order for order in cancelling if order.instrument_id == old.month]
 
     # Restoring
 
@@ -139,6 +145,15 @@ class StopKeeper:
                 old.carry += staying
                 product.main.carry -= staying
                 self._resume_exits(old)
+        self._resume_cancels()
+
+    def _resume_cancels(self) -> None:
+        """Repeat the last run's cancels in named months, such as those with which its roll began."""
+        trader = self._trader
+        for order_id in self._file.content.cancelling:
+            order = trader.placed.get(order_id)
+            if order and not trader.is_being_cancelled(order):
+                trader.cancel(order)
 
     def _resume_exits(self, old: Watch) -> None:
         """Cancel the product's orders in a named month, and count them until they end. The month's own ones stay."""
