@@ -745,3 +745,18 @@ def test_a_restart_repeats_the_rolls_cancel_in_a_named_month(order):
     market.start(acting(actions), ["ru", OLD], resume, *WAIT, lambda _: seen.append(resting(market)))
     assert +market.held == {(NEW, "BUY"): 3}
     assert seen == [[]]
+
+
+def test_a_restart_does_not_take_a_named_months_order_for_the_replacement_that_it_has_overtaken():
+    def sell(strategy):
+        kill_after_next_order(market)
+        replace_exit(strategy)
+        strategy.submit(OLD, "SELL", "CLOSE", 2)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 2), queue(actions, sell)]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
+    assert market.held[OLD, "BUY"] == 3
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert +market.held == {(NEW, "BUY"): 3}

@@ -105,5 +105,6 @@ class NamedMonths:
         first.order.volume = lots
         first.new = replace(first.new, volume=lots)
         del self.held[first.order]
+        self._trader.list_last(first.order)
         for request in requests:
             self.send(request)

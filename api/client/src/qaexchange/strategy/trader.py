@@ -634,6 +634,10 @@ class Trader:
     def is_being_cancelled(self, order: Order) -> bool:
         return self._alive.get(order, False)
 
+    def list_last(self, order: Order) -> None:
+        """Move a held order behind those that have overtaken it. A live run saves which order it will send next."""
+        self._alive[order] = self._alive.pop(order)
+
     def _send(self, request: Request) -> None:
         self._count_request()
         (self.named_months if self._moves else self.host).send(request)
