@@ -603,7 +603,7 @@ def test_a_stop_does_not_repeat_a_rejected_cancel_at_every_tick():
 
 
 @pytest.mark.parametrize(("lots", "outcome"), [(1, ("Filled", 2)), (2, ("Filled", 1)), (3, ("Cancelled", 0))])
-def test_a_replacement_closes_only_the_lots_that_the_cancelled_exit_has_left(lots, outcome):
+def test_a_replacement_closes_only_the_lots_that_the_cancelled_exit_has_left(lots, outcome, capsys):
     def replace(strategy):
         fill_before_cancels(market, market.patch)
         strategy.cancel_all("ru")
@@ -615,6 +615,7 @@ def test_a_replacement_closes_only_the_lots_that_the_cancelled_exit_has_left(lot
     market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
     assert +market.held == {(OLD, "BUY"): 2}
     assert [(order.status, order.filled_volume) for order in replacements] == [outcome]
+    assert (f"reduced an exit from 3 to {3 - lots} lots" in capsys.readouterr().out) == (lots < 3)
 
 
 @pytest.mark.parametrize("times", [1, 3])
@@ -698,19 +699,22 @@ def test_an_exit_in_a_named_month_stays_the_products_through_a_second_roll():
     assert +market.held == {(OLD, "BUY"): 2, (month_of("ru", 2), "BUY"): 1}
 
 
-def test_an_exit_in_a_named_month_grows_only_to_the_products_lots():
+@pytest.mark.parametrize(("asked", "lots"), [(3, 3), (4, 1), (5, 1)])
+def test_an_exit_in_a_named_month_grows_only_to_the_products_lots(asked, lots, capsys):
     def modify(change):
         market.resting[change.order_id].volume = change.volume
 
     def grow(strategy):
         market.patch.setattr(market, "modify", modify, raising=False)
-        strategy.modify(next(order for order in strategy.orders() if order.status == "Accepted"), volume=5)
+        strategy.modify(next(order for order in strategy.orders() if order.status == "Accepted"), volume=asked)
 
     actions = []
     market = Products()
     steps = [*beside_the_named_month(actions), *resting_exit(actions, market, 1), queue(actions, grow)]
     market.start(acting(actions), ["ru", OLD], *steps, move(10), *WAIT)
-    assert +market.held == {(OLD, "BUY"): 2}
+    assert +market.held == {(OLD, "BUY"): 5 - lots}
+    rejection = f"cannot grow to {asked} lots, because the product has only 3 for it in {OLD}"
+    assert (rejection in capsys.readouterr().out) == (lots != asked)
 
 
 def test_a_named_months_take_profit_does_not_end_the_products_target():

@@ -70,7 +70,12 @@ class NamedMonths:
                 self.held[order] = [request]
                 return
             if request.volume is not None and request.volume > order.volume:
-                request.volume = max(order.volume, min(request.volume, most_lots))
+                if request.volume > most_lots:  # in any other month, the exchange would reject it
+                    self._trader.log(
+                        f"rejected: an exit cannot grow to {request.volume} lots, "
+                        f"because the product has only {most_lots} for it in {old.month}"
+                    )
+                    return
                 self._raised[order] = max(request.volume, self._raised.get(order, 0))
         self._trader.rolling.send(request)
 
@@ -102,6 +107,11 @@ class NamedMonths:
     def _send_held(self, requests: list[Request], lots: int) -> None:
         first = requests[0]
         assert first.new is not None
+        if lots < first.order.volume:
+            self._trader.log(
+                f"reduced an exit from {first.order.volume} to {lots} lots, "
+                f"because the product has no more in {first.order.instrument_id}"
+            )
         first.order.volume = lots
         first.new = replace(first.new, volume=lots)
         del self.held[first.order]
