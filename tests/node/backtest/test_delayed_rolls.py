@@ -77,3 +77,26 @@ def test_a_stop_cancels_the_exit_that_rests_in_a_named_month_and_closes_its_lots
     filled = trades(backtest(Beside, path))
     assert [(order.instrument_id, order.status) for order in exits] == [("SHFE.rb2405", "Cancelled")]
     assert filled[1:] == [(13, "2405", 3, 3501), (13, "2405", -1, 3500), (13, "2405", -1, 3440), (15, "2405", -3, 3500)]
+
+
+def repeating_in_old_month(lots):
+    class Beside(Protected):
+        instruments = ("rb", "rb2409")
+
+        def on_bar(self, bar):
+            if self.main_contract("rb") == "SHFE.rb2410":
+                self.target("rb2409", lots)
+
+    return Beside
+
+
+@pytest.mark.parametrize("lots", [0, 1, 2])
+def test_a_named_months_target_leaves_the_products_lots_until_the_new_month_unlocks(lots):
+    filled = trades(backtest(repeating_in_old_month(lots), locked("new", (4050, 4250))))
+    bought = [(10, "2409", lots, 3500)] if lots else []
+    assert filled[1:] == [*bought, (14, "2409", -2, 3500), (14, "2410", 2, 4250)]
+
+
+def test_a_named_months_target_keeps_the_lots_that_a_prompt_roll_would_sell():
+    filled = trades(backtest(repeating_in_old_month(1), locked()))
+    assert filled[1:] == [(10, "2409", -1, 3500), (10, "2410", 2, 3850)]

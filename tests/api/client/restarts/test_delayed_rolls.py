@@ -764,3 +764,55 @@ def test_a_restart_does_not_take_a_named_months_order_for_the_replacement_that_i
     assert market.held[OLD, "BUY"] == 3
     market.start(acting(actions), ["ru", OLD], resume, *WAIT)
     assert +market.held == {(NEW, "BUY"): 3}
+
+
+def target_old(lots):
+    return lambda strategy: strategy.target(OLD, lots)
+
+
+@pytest.mark.parametrize("stops", [False, True])
+@pytest.mark.parametrize("lots", [0, 1, 2, 4, 5, 7])
+def test_a_named_months_target_trades_only_its_own_lots_during_a_delayed_roll(lots, stops):
+    def look(strategy):
+        seen.append((market.held[OLD, "BUY"], strategy.position(OLD), strategy.position("ru")))
+
+    actions, seen = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), queue(actions, target_old(lots)), *WAIT, queue(actions, look)]
+    steps += [move(-30), move(30)] * stops
+    market.start(acting(actions), ["ru", OLD], *steps, resume, *WAIT)
+    assert seen == [(lots + 3, lots, 3)]
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (lots, 0 if stops else 3)
+
+
+def test_a_named_months_target_on_the_other_side_waits_for_the_roll():
+    actions, seen = [], []
+    market = Products()
+    steps = [*beside_the_named_month(actions), queue(actions, target_old(-1)), *WAIT]
+    market.start(acting(actions), ["ru", OLD], *steps, lambda _: seen.append(+market.held), resume, *WAIT)
+    assert seen == [{(OLD, "BUY"): 3}]
+    assert +market.held == {(OLD, "SELL"): 1, (NEW, "BUY"): 3}
+
+
+def test_a_named_months_rejected_target_does_not_block_the_roll():
+    def submit(new):
+        if (new.instrument_id, new.offset) == (OLD, "OPEN"):
+            raise errors.Rejected("not enough money")
+        return Products.submit(market, new)
+
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), lambda _: market.patch.setattr(market, "submit", submit)]
+    market.start(acting(actions), ["ru", OLD], *steps, queue(actions, target_old(4)), *WAIT, resume, *WAIT)
+    assert +market.held == {(OLD, "BUY"): 2, (NEW, "BUY"): 3}
+
+
+@pytest.mark.parametrize("lots", [0, 4])
+def test_a_restart_does_not_take_the_order_of_a_named_months_target_for_the_roll(lots):
+    actions = []
+    market = Products()
+    steps = [*beside_the_named_month(actions), kill_after_next_order, queue(actions, target_old(lots))]
+    market.start(acting(actions), ["ru", OLD], *steps, *WAIT)
+    assert market.held[OLD, "BUY"] == lots + 3
+    market.start(acting(actions), ["ru", OLD], resume, *WAIT)
+    assert (market.held[OLD, "BUY"], market.held[NEW, "BUY"]) == (lots, 3)

@@ -38,7 +38,7 @@ class DelayedRolls:
         for watch, move in list(self._trader.rolling.moves.items()):
             if watch is not move.old or not watch.carry or not (watch in priced or move.new in priced):
                 continue
-            if move.is_delayed or watch.order is None:
+            if move.is_delayed or watch.rolling_order is None:
                 move.measure_gap()
                 move.is_delayed = True
                 delayed.append(move)

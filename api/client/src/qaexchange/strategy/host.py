@@ -104,6 +104,7 @@ class Watch:
         self.target: int | None = None
         self.ignores_targets = False  # after a conflict with another run
         self.order: Order | None = None  # the live order for the target
+        self.own_order: Order | None = None  # the last such order that was for a named month's own lots, beside a roll
         self.tried: int | None = None  # the target of the last such order
         self.retry_ns = 0  # after its rejection, only another target is tried before this time
         self.triggers: dict[object, Trigger] = {}
@@ -112,3 +113,8 @@ class Watch:
         self.all_start_ns = 0  # like `bar_start_ns`, for `on_all_bars`
         self.carry = 0  # the lots that a roll has yet to buy, or to sell if negative
         self.expired = 0  # the position that the exchange closed at expiry
+
+    @property
+    def rolling_order(self) -> Order | None:
+        """The live order for the target, if its fills count towards `carry`."""
+        return None if self.order is self.own_order else self.order

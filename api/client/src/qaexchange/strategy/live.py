@@ -590,7 +590,7 @@ class Live:
         order, new, price, volume, *_ = msgspec.structs.astuple(request)
         client, account_id = self._client, self.account_id
         if new is not None:
-            key = self.marks.next_id(for_target=order is self._trader.watches[order.instrument_id].order)
+            key = self.marks.next_id(for_target=order is self._trader.watches[order.instrument_id].rolling_order)
             new = msgspec.structs.replace(new, account_id=account_id, client_order_id=key)
             order.order_id = self._ask(client.submit, new).order_id
             self._trader.placed[order.order_id] = order

@@ -32,7 +32,26 @@ class NamedMonths:
         move = self._trader.rolling.moves.get(old)
         if move is None or old is not move.old or not old.named:
             return []
-        return [order for order in (*move.exits, old.order) if order and order.alive]
+        return [order for order in (*move.exits, old.rolling_order) if order and order.alive]
+
+    def is_roll_waiting(self, old: Watch) -> bool:
+        """Return True if a product's lots cannot leave a named month yet. The month's target then leaves them alone.
+
+        Otherwise its order also does the roll's closing, which saves selling lots and buying them again.
+        """
+        move = self._trader.rolling.moves.get(old)
+        if move is None or old is not move.old or not old.named or not old.carry:
+            return False
+        return move.is_delayed or self._trader.host.quote(move.new, old.carry < 0) is None
+
+    def own_missing(self, old: Watch, target: int) -> int:
+        """Return the lots that a month's target may trade beside a waiting roll.
+
+        Positions are net, so it cannot open the side that is opposite to the product's lots.
+        """
+        is_opposite = target * old.carry > 0
+        own_lots = old.position + old.carry
+        return -own_lots if is_opposite else target - own_lots
 
     def product_share(self, old: Watch, volume: int) -> int:
         """Return the part of `volume` that a product may close in its old month now."""

@@ -129,7 +129,7 @@ class Rolling:
                 self._cancel_due_ns[order] = now_ns + CANCEL_AGAIN_NS
                 trader.cancel(order)
 
-    def allowed(self, watch: Watch, missing: int) -> int:
+    def allowed(self, watch: Watch, missing: int, *, has_target: bool) -> int:
         """Return the part of `missing` that may trade now. The new month's turn starts the closing trade."""
         move = self.moves[watch]
         if watch is move.new:
@@ -137,7 +137,7 @@ class Rolling:
                 move.begun = True
                 self._trader.pursue(move.old)
             return 0 if move.old.carry else missing
-        if watch.target is not None or not missing:
+        if has_target or not missing:
             return missing
         if not watch.position and not any(self._trader.host.lots(watch.contract.instrument_id, missing < 0)):
             watch.carry = 0
@@ -223,14 +223,15 @@ class Rolling:
         """Note a fill, before it counts towards the month's `carry`."""
         move = self.moves[watch]
         self.unseen = fill
-        if watch.order is not None and watch.order.order_id == fill.order_id and (part := overlap(lots, watch.carry)):
+        order = watch.rolling_order
+        if order is not None and order.order_id == fill.order_id and (part := overlap(lots, watch.carry)):
             self.fills[fill] = move.old.contract.instrument_id, abs(part)
             move.is_delayed = False
         if watch is move.new and watch.carry:
             move.day_end_ns = _day_end_ns(fill.time_ns)
-        elif watch is move.old and (watch.order is None or watch.order.order_id != fill.order_id):
+        elif watch is move.old and (order is None or order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
-            is_product_exit = any(order.order_id == fill.order_id for order in move.exits)
+            is_product_exit = any(one.order_id == fill.order_id for one in move.exits)
             is_by_month_name = watch.named and not is_product_exit
             if closed and (is_by_month_name or not self.is_own_order(fill.order_id)):  # it takes the other lots first
                 closed = overlap(lots, watch.carry + self._still_held(watch, fill))

@@ -390,7 +390,7 @@ class Trader:
                 self.rolling.filled(watch, fill, lots)
             if is_expiry(fill.trade_id):
                 watch.expired, watch.carry = watch.expired - lots, 0
-            elif watch.carry and watch.order is not None and watch.order.order_id == fill.order_id:
+            elif watch.carry and watch.rolling_order is not None and watch.rolling_order.order_id == fill.order_id:
                 watch.carry = watch.carry - lots if 0 < lots / watch.carry < 1 else 0  # a target may go elsewhere
             if self.submitted:
                 self._end_opposed_target(watch, fill, lots, has_closed_rolling_lots=watch.carry != carry)
@@ -659,7 +659,7 @@ class Trader:
         watch.target = target
         if target is None:
             return
-        if watch.carry:
+        if watch.carry and not self.named_months.is_roll_waiting(watch):
             watch.carry = overlap(watch.carry, target - watch.position)
         if target != watch.position or self._moves:
             self.pursue(watch)
@@ -668,25 +668,35 @@ class Trader:
         """Send the next order of a target or a roll, if one is due."""
         if self._moves and (self.rolling.held or self.named_months.held):
             self.report((), ())  # a locked limit leaves nothing else to report
-        missing = watch.carry if watch.target is None else watch.target - watch.position
+        target = watch.target
+        own_target = None
+        if watch.carry and self.named_months.is_roll_waiting(watch):
+            own_target = target
+            target = None
+        missing = watch.carry if target is None else target - watch.position
         if not missing:
             watch.carry = 0
         if self._moves and watch in self._moves:
-            missing = self.rolling.allowed(watch, missing)
-            if watch.target is None and watch is self._moves[watch].old:
+            missing = self.rolling.allowed(watch, missing, has_target=target is not None)
+            if target is None and watch is self._moves[watch].old:
                 lots = self.named_months.product_share(watch, abs(missing))
                 missing = lots if missing > 0 else -lots
-        if not missing:
+        self._order_missing(watch, missing, target)
+        if own_target is not None and watch.order is None:
+            self._order_missing(watch, self.named_months.own_missing(watch, own_target), own_target)
+            watch.own_order = watch.order
+
+    def _order_missing(self, watch: Watch, missing: int, target: int | None) -> None:
+        """Order the missing lots of a target, or else of a roll, unless that has to wait."""
+        if not missing or watch.order is not None or (price := self.host.quote(watch, missing > 0)) is None:
             return
-        if watch.order is not None or (price := self.host.quote(watch, missing > 0)) is None:
+        if target == watch.tried and self.host.now_ns() < watch.retry_ns:
             return
-        if watch.target == watch.tried and self.host.now_ns() < watch.retry_ns:
-            return
-        watch.tried, watch.retry_ns = watch.target, 0
+        watch.tried, watch.retry_ns = target, 0
         name, volume = watch.contract.instrument_id, min(abs(missing), watch.contract.volume_max)
         direction: Direction = "BUY" if missing > 0 else "SELL"
         offset: Offset = "OPEN"
-        opens = watch.target is None and (move := self._moves.get(watch)) and watch is move.new
+        opens = target is None and (move := self._moves.get(watch)) and watch is move.new
         if not opens and (closing := self.closing(name, direction, volume)):
             offset, volume = closing[0]
         watch.order = self.submit(name, direction, offset, volume, price, _IOC, may_shrink=True)
