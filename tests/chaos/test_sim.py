@@ -101,9 +101,10 @@ def test_regression_seeds_pass(seed: int, seconds: float, nodes: int) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("nodes", [3, 5])
-def test_long_run_passes(nodes: int) -> None:
+@pytest.mark.parametrize("half", [0, 1])  # two workers share the seeds
+def test_long_run_passes(nodes: int, half: int) -> None:
     first, last = map(int, os.environ.get("QAEXCHANGE_SEEDS", "100..1099").split(".."))  # .ci/release sets new ones
-    run(range(first, last + 1), Settings(nodes=nodes))
+    run(range(first + half, last + 1, 2), Settings(nodes=nodes))
 
 
 def fingerprint(seed: int) -> str:
