@@ -7,9 +7,7 @@ from api.base.errors import Refused
 from node.exchange import rejects
 from node.exchange.commands import Command
 from node.exchange.contracts import term_changes
-from node.exchange.levels.frozen_texts import FROZEN_TEXTS
 from node.exchange.machine import Machine
-from node.exchange.messages import encode
 from node.exchange.trading_day import settlement
 
 
@@ -19,9 +17,7 @@ def exchange_checks(machine: Machine) -> Iterator[None]:
     try:
         yield
     except rejects.Refused as refused:
-        message = refused.message
-        record = machine.rules.words.record if message.code in FROZEN_TEXTS else encode  # old levels lack later texts
-        raise Refused(refused.reject, record(message)) from None
+        raise Refused(refused.reject, machine.rules.words.record(refused.message)) from None
 
 
 def check_not_busy(machine: Machine, command: Command) -> None:

@@ -1,6 +1,6 @@
 """The message texts of rules levels 1 to 6. Never edit them: they are part of those levels' state hashes.
 
-A message that only level 7 or later can produce has no entry here. Today's sentences are in
+A message that was added with level 7 or later has no entry here. Today's sentences are in
 `node.views.messages.catalogue`.
 """
 

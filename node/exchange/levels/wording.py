@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from node.exchange.levels.frozen_texts import frozen_text
+from node.exchange.levels.frozen_texts import FROZEN_TEXTS, frozen_text
 from node.exchange.messages import Message, encode
 from node.exchange.types import DETAIL_MAX, MONEY_SCALE, RATE_SCALE
 
@@ -38,9 +38,9 @@ class Wording(NamedTuple):
 
     def record(self, message: Message) -> str:
         """Convert a message to the string that is stored in events and in the state: an encoded code with values, or
-        English text under older rules.
+        English text under older rules. Those have no text for the rejection of a later feature.
         """
-        if self.coded:
+        if self.coded or message.code not in FROZEN_TEXTS:
             return encode(message)
         return frozen_text(message, self.currency, self.ticks)[:DETAIL_MAX]
 

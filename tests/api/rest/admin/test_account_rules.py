@@ -43,10 +43,11 @@ async def test_omitted_rules_stay_and_each_can_be_removed(node, office):
     assert [row["allowed_products"] for row in await feed(office, "notices")] == ["SHFE.cu", "SHFE.cu", "", None]
 
 
-async def test_below_level_16_no_rule_reaches_the_log(tmp_path):
+@pytest.mark.parametrize("level", [6, 15])  # up to level 6, messages are stored as text
+async def test_below_level_16_no_rule_reaches_the_log(tmp_path, level):
     async with exchange(tmp_path) as cluster:
         leader = await cluster.leader()
-        await leader.apply(*map(commands.RaiseRules, range(leader.machine.rules.level + 1, 16)))
+        await leader.apply(*map(commands.RaiseRules, range(leader.machine.rules.level + 1, level + 1)))
         admin, account_id = await leader.add_trader("root", role=Role.ADMIN, cash=0)
         async with client(leader, admin) as http:
             index = leader.machine.index

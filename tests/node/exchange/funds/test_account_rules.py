@@ -196,6 +196,13 @@ def test_bad_rules_change_nothing(rules):
     assert (desk.mine.rules, desk.mine.orders_alive_max) == (None, 0)
 
 
+@pytest.mark.parametrize("level", range(1, 16))
+def test_every_earlier_level_rejects_rules(level):
+    exchange = Driver(copper(), level=level)
+    command = SetAccountLimits(exchange.account(), 0, 0, rules=RuleValues(0, 1, None))
+    assert outcome(exchange.do(command)) == rejects.RULES_NOT_RAISED.code
+
+
 def test_the_upgrade_to_level_16_announces_the_rules():
     assert [rules.level for rules in LEVELS if "daily loss limit" in " ".join(rules.corrects)] == [16]
 
