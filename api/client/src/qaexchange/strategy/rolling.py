@@ -231,7 +231,7 @@ class Rolling:
             move.day_end_ns = _day_end_ns(fill.time_ns)
         elif watch is move.old and (order is None or order.order_id != fill.order_id):
             closed = overlap(lots, watch.carry)  # by an exit or a liquidation, so these lots do not roll
-            is_product_exit = any(one.order_id == fill.order_id for one in move.exits)
+            is_product_exit = any(exit_order.order_id == fill.order_id for exit_order in move.exits)
             is_by_month_name = watch.named and not is_product_exit
             if closed and (is_by_month_name or not self.is_own_order(fill.order_id)):  # it takes the other lots first
                 closed = overlap(lots, watch.carry + self._still_held(watch, fill))
